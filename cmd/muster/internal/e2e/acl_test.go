@@ -21,7 +21,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// Somebody gets a token for a JWT, may do what the binding rule says, and logs out.
+// A user exchanges a JWT for an ACL token, gets the permissions that the binding rule grants, and
+// logs out.
 func TestE2ELogin(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -25,7 +25,9 @@ import (
 	"github.com/muster-sd/muster/api/client"
 )
 
-// A Go program follows a canary, and loses no request to a deployment, a crash, or the failure of its agent or the servers.
+// A Go program that uses the client-side load balancer sends a canary its share of the traffic. No
+// request fails during a deployment, a crash of an instance, or a failure of the program's agent or
+// of the servers.
 func TestE2EBalancer(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -91,7 +93,7 @@ type balancedCaller struct {
 	repeatable atomic.Bool
 }
 
-// count returns how many of some requests each instance has answered.
+// count sends the given number of requests, and returns how many each instance answered, by ID.
 func (c *balancedCaller) count(requests int) (map[string]int, error) {
 	counts := map[string]int{}
 	for range requests {

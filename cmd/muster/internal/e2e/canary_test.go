@@ -28,13 +28,14 @@ const (
 	requestInterval = 5 * time.Millisecond
 )
 
-// canaryLoad sends requests throughout a test, and fails it if one fails.
+// canaryLoad sends requests throughout a test, and fails the test if any request fails.
 type canaryLoad struct {
 	samples chan int // asks for this many requests at full speed
 	counts  chan int // how many of them reached the canary
 }
 
-// startCanaryLoad repeats send, which makes n requests and returns how many reached the canary.
+// startCanaryLoad calls send repeatedly until the test ends. send must make n requests, and return
+// how many of them reached the canary instance.
 func startCanaryLoad(t *testing.T, send func(n int) (int, error)) *canaryLoad {
 	l := &canaryLoad{make(chan int, 1), make(chan int, 1)}
 	var running sync.WaitGroup
@@ -59,7 +60,8 @@ func startCanaryLoad(t *testing.T, send func(n int) (int, error)) *canaryLoad {
 	return l
 }
 
-// reach waits for a sample in which the canary's share is within two points of percent, or is zero.
+// reach sends samples of requests until the canary's share of a sample is within two percentage
+// points of percent. If percent is zero, the canary must get no request.
 func (l *canaryLoad) reach(t *testing.T, percent float64) {
 	t.Helper()
 	share := func(requests int) float64 {
@@ -85,7 +87,7 @@ func (l *canaryLoad) reach(t *testing.T, percent float64) {
 	})
 }
 
-// stableGroup is the set of instances beside a canary.
+// stableGroup is the set of a service's instances other than the canary.
 type stableGroup struct {
 	agent *proctest.Agent
 	// start starts a backend and returns its port.
@@ -106,8 +108,10 @@ func (g *stableGroup) scale(t *testing.T, size int) {
 	}
 }
 
-// follow verifies that the canary keeps 5% while the group grows and one of its instances warns. A share of 50%
-// precedes each change, so that a client which has not seen the change cannot pass. Finally, it drains the canary.
+// follow verifies that the canary keeps 5% of the traffic while the group grows and one of its
+// instances has a warning. Before each change, follow sets the canary's share to 50%, so that a
+// client that has not seen the change cannot pass. Finally, follow drains the canary, which takes
+// it out of service.
 func (g *stableGroup) follow(t *testing.T, load *canaryLoad) {
 	t.Helper()
 	for _, size := range []int{g.size, 20} {
@@ -124,7 +128,8 @@ func (g *stableGroup) follow(t *testing.T, load *canaryLoad) {
 	load.reach(t, 0)
 }
 
-// Each proxy follows a canary and a drain with the manual's configuration, without a failed request.
+// Each proxy, configured as the manual describes, sends a canary its share of the traffic and stops
+// using a drained instance. No request fails.
 func TestE2ECanary(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -183,7 +188,8 @@ func TestE2ECanary(t *testing.T) {
 	}
 }
 
-// watchWith runs a script of configs as the handler of a watch, and waits for its first file.
+// watchWith starts "muster watch" with a script from the configs directory as its handler, and
+// waits until the script has written file for the first time.
 func watchWith(t *testing.T, agent *proctest.Agent, script, file string, arguments ...string) {
 	findProgram(t, "jq")
 	watch := startMuster(t, append([]string{"watch", "-http-addr=" + agent.Address(), "-type=service", "-service=web",

@@ -31,7 +31,7 @@ const (
 	askLimit = 20 * time.Second
 )
 
-// question asks once, over and over, on a connection of its own.
+// question is a benchmark client that repeats one request on its own connection.
 type question struct {
 	net.Conn
 	in    *bufio.Reader
@@ -39,8 +39,9 @@ type question struct {
 	reply []byte // of DNS
 }
 
-// asking opens so many connections to an address and returns a run of some time on
-// them, which says how often was asked. The texts go round among the connections.
+// asking opens askers connections to address, and assigns the encoded requests in texts to them in
+// rotation. The returned function sends requests on all connections for a given duration, and
+// returns the number of requests.
 func asking(b *testing.B, askers int, network, address string, texts ...[]byte) func(time.Duration) int {
 	b.Helper()
 	var all []*question
@@ -84,7 +85,8 @@ func asking(b *testing.B, askers int, network, address string, texts ...[]byte) 
 	return run
 }
 
-// askHTTP does next to nothing, so that the machine's time is the agent's.
+// askHTTP sends the request and reads the response. It parses as little as possible, to leave the
+// machine's CPU time to the agent.
 func (q *question) askHTTP() error {
 	if err := q.SetDeadline(time.Now().Add(askLimit)); err != nil {
 		return err
@@ -118,7 +120,8 @@ func (q *question) askHTTP() error {
 	return err
 }
 
-// askDNS wants three records.
+// askDNS sends the DNS query, and returns an error unless the reply is a success with three answer
+// records.
 func (q *question) askDNS() error {
 	if err := q.SetDeadline(time.Now().Add(askLimit)); err != nil {
 		return err
@@ -136,19 +139,19 @@ func (q *question) askDNS() error {
 	return nil
 }
 
-// getting is a request for a target.
+// getting returns an encoded HTTP GET request for the path target.
 func getting(target string) []byte {
 	return []byte("GET " + target + " HTTP/1.1\r\nHost: muster\r\n\r\n")
 }
 
-// turn is what one turn came to: how many were asked a second, and what one took
-// of each agent's processor time, in nanoseconds.
+// turn is the result of one measurement period: the requests per second, and each agent's CPU time
+// per request, in nanoseconds.
 type turn struct {
 	rate float64
 	cpu  map[*proctest.Agent]float64
 }
 
-// measureTurn asks for a while and looks at what all agents spent on it.
+// measureTurn calls run for turnTime, and measures the request rate and each agent's CPU time.
 func measureTurn(b *testing.B, f *proctest.Cluster, run func(time.Duration) int) turn {
 	b.Helper()
 	before := map[*proctest.Agent]time.Duration{}
@@ -164,7 +167,7 @@ func measureTurn(b *testing.B, f *proctest.Cluster, run func(time.Duration) int)
 	return t
 }
 
-// of is what some agents spent on one question.
+// of returns the total CPU time that the given agents spent per request, in nanoseconds.
 func (t turn) of(vessels ...*proctest.Agent) float64 {
 	sum := 0.0
 	for _, v := range vessels {
@@ -173,7 +176,8 @@ func (t turn) of(vessels ...*proctest.Agent) float64 {
 	return sum
 }
 
-// compareTurns lets some runs take turns, and gives the turns of each.
+// compareTurns measures the runs in alternation, several times each, and returns the measurements
+// of each run.
 func compareTurns(b *testing.B, f *proctest.Cluster, runs ...func(time.Duration) int) [][]turn {
 	b.Helper()
 	out := make([][]turn, len(runs))
@@ -185,7 +189,7 @@ func compareTurns(b *testing.B, f *proctest.Cluster, runs ...func(time.Duration)
 	return out
 }
 
-// middle is the median of what turns came to.
+// middle applies the function of to each measurement, and returns the median of the results.
 func middle(all []turn, of func(turn) float64) float64 {
 	values := make([]float64, len(all))
 	for i, t := range all {
@@ -197,7 +201,8 @@ func middle(all []turn, of func(turn) float64) float64 {
 
 func rateOf(t turn) float64 { return t.rate }
 
-// together asks on all connections of several runs at once.
+// together combines several runs into one that executes them concurrently and adds up their request
+// counts.
 func together(runs ...func(time.Duration) int) func(time.Duration) int {
 	return func(d time.Duration) int {
 		var sum atomic.Int64
@@ -210,15 +215,15 @@ func together(runs ...func(time.Duration) int) func(time.Duration) int {
 	}
 }
 
-// idling asks nothing, and counts seconds.
+// idling waits for d without sending requests, and returns the number of whole seconds in d.
 func idling(d time.Duration) int {
 	rest := time.NewTimer(d)
 	<-rest.C
 	return int(d / time.Second)
 }
 
-// benchFleet is three servers and a client agent, which know a key and services of
-// 3 and 50 instances, each on a node of its own with a check that passes.
+// benchFleet starts three servers and a client agent. It stores a key, and registers services with
+// 3 and 50 instances. Each instance has its own node and a passing check.
 func benchFleet(b *testing.B) (f *proctest.Cluster, leader *proctest.Agent) {
 	b.Helper()
 	f = startFastCluster(b, 3, 1, "")
@@ -247,7 +252,8 @@ func benchFleet(b *testing.B) (f *proctest.Cluster, leader *proctest.Agent) {
 	return f, leader
 }
 
-// everyTarget fills in a target for each of those who ask.
+// everyTarget returns one GET request for each client, with the client's number in place of %d in
+// pattern. If pattern has no %d, it returns a single request.
 func everyTarget(pattern string) (texts [][]byte) {
 	if !strings.Contains(pattern, "%d") {
 		return [][]byte{getting(pattern)}
@@ -258,11 +264,12 @@ func everyTarget(pattern string) (texts [][]byte) {
 	return texts
 }
 
-// BenchmarkClusterReads reads by default consistency from the leader, from a
-// follower, from all servers and from a client agent, in turns, and says what one
-// read takes of the processes of the cluster. CPU of a kind of read is the median
-// of its turns. Shares are of what a read takes of the leader that answers itself,
-// and leave out what the processes spend when nobody asks them anything.
+// BenchmarkClusterReads measures the CPU time that one read in the default consistency mode costs
+// the cluster's processes. It alternates between reading from the leader, a follower, all servers
+// and a client agent, and reports the median for each.
+//
+// The reported shares are relative to the cost of a read that is sent directly to the leader. They
+// exclude the CPU time that the processes use when idle.
 func BenchmarkClusterReads(b *testing.B) {
 	f, leader := benchFleet(b)
 	for _, c := range []struct{ name, target string }{
@@ -316,7 +323,8 @@ func benchReads(b *testing.B, f *proctest.Cluster, leader *proctest.Agent, asker
 	b.ReportMetric(middle(asked, rateOf), "client-reads/s")
 }
 
-// mustLead fails if another server leads than was measured as the leader.
+// mustLead fails the benchmark if the given server is no longer the leader, because the results
+// would then include a change of leader.
 func mustLead(b *testing.B, f *proctest.Cluster, leader *proctest.Agent) {
 	b.Helper()
 	if now := f.Leader(b); now != leader {

@@ -17,7 +17,7 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
-// failoverRounds is how often each loss is measured.
+// failoverRounds is how many times the failover tests measure each kind of failure.
 var failoverRounds = flag.Int("failover", 0, "how often TestFailover measures each loss; 0 skips it")
 
 const (
@@ -32,7 +32,7 @@ const (
 	lookOften = 2 * time.Millisecond
 )
 
-// times are measurements of one thing.
+// times holds repeated measurements of one duration, and the goal for their median.
 type times struct {
 	name  string
 	goal  time.Duration // of the median
@@ -44,7 +44,8 @@ func (m *times) add(t testing.TB, d time.Duration) {
 	m.taken = append(m.taken, d)
 }
 
-// report prints the median and the worst.
+// report logs the median and the longest measurement. It fails the test if the median exceeds
+// failoverSlack times the goal.
 func (m *times) report(t testing.TB) {
 	t.Helper()
 	if len(m.taken) == 0 {
@@ -59,7 +60,8 @@ func (m *times) report(t testing.TB) {
 	}
 }
 
-// How soon writes are taken again when the leader is lost.
+// TestFailoverOfLeader measures how soon the cluster accepts writes again after it loses its
+// leader.
 func TestFailoverOfLeader(t *testing.T) {
 	if *failoverRounds == 0 {
 		t.Skip("it measures: give -failover")
@@ -104,16 +106,16 @@ func TestFailoverOfLeader(t *testing.T) {
 	}
 }
 
-// timeFirstWrite is the time until the agent acknowledges a write.
+// timeFirstWrite retries a write until the agent acknowledges it, and returns the time since began.
 func timeFirstWrite(t *testing.T, v *proctest.Agent, began time.Time) time.Duration {
 	t.Helper()
 	eventually(t, recoverLimit, "a write is taken again", func(ctx context.Context) error { return writeKey(ctx, v, "first") })
 	return time.Since(began)
 }
 
-// leaveLeader makes the leader leave, and returns the longest time between two
-// writes that were acknowledged one after the other: until it hands over, writes
-// go on.
+// leaveLeader makes the leader leave the cluster, and returns the longest gap between two
+// consecutive acknowledged writes. It measures a gap because writes keep succeeding until the
+// leader transfers leadership.
 func leaveLeader(t *testing.T, _ *proctest.Cluster, old, survivor *proctest.Agent) time.Duration {
 	ctx, cancel := context.WithTimeout(t.Context(), recoverLimit)
 	defer cancel()
@@ -145,8 +147,8 @@ func leaveLeader(t *testing.T, _ *proctest.Cluster, old, survivor *proctest.Agen
 	return longest
 }
 
-// How soon a client agent that is lost is critical in the catalog, failed in the
-// list of members, and out of DNS.
+// TestFailoverOfClient measures how soon a lost client agent becomes critical in the catalog, is
+// shown as failed in the member list, and disappears from DNS.
 func TestFailoverOfClient(t *testing.T) {
 	if *failoverRounds == 0 {
 		t.Skip("it measures: give -failover")
@@ -198,8 +200,8 @@ func TestFailoverOfClient(t *testing.T) {
 	t.Run("restart within a second", func(t *testing.T) { restartSoon(t, f) })
 }
 
-// restartSoon kills and starts client agents within a second each, and wants none
-// of them to be critical at any time.
+// restartSoon kills client agents and restarts each within a second. It fails the test if any of
+// them becomes critical.
 func restartSoon(t *testing.T, f *proctest.Cluster) {
 	server := f.Servers[0]
 	var longest time.Duration
@@ -243,7 +245,7 @@ func restartSoon(t *testing.T, f *proctest.Cluster) {
 	t.Logf("RESULT restart within a second: %d rounds, back after %.3f s at most", *failoverRounds, longest.Seconds())
 }
 
-// offerService registers a service of the agent's own name.
+// offerService registers a service named "at-NAME" with the agent, where NAME is the agent's name.
 func offerService(t testing.TB, v *proctest.Agent) {
 	t.Helper()
 	eventually(t, settleLimit, v.Name+" takes a registration", func(ctx context.Context) error {
@@ -251,7 +253,8 @@ func offerService(t testing.TB, v *proctest.Agent) {
 	})
 }
 
-// awaitOffered waits until an agent is alive, passing and in DNS.
+// awaitOffered waits until agent v reports that the agent other is alive, passes its checks, and
+// has its service in DNS.
 func awaitOffered(t testing.TB, v *proctest.Agent, other *proctest.Agent) {
 	t.Helper()
 	eventually(t, recoverLimit, other.Name+" is there", func(ctx context.Context) error {
@@ -266,8 +269,9 @@ func awaitOffered(t testing.TB, v *proctest.Agent, other *proctest.Agent) {
 	})
 }
 
-// seesMissing reports whether an agent is critical in the catalog or out of it, has a
-// status in the list of members, and is out of DNS.
+// seesMissing returns three observations that agent v makes of the agent other: whether it is
+// critical in the catalog or absent from it, whether it has the given status in the member list,
+// and whether it is absent from DNS.
 func seesMissing(ctx context.Context, v *proctest.Agent, other *proctest.Agent, status gossip.Status) []bool {
 	out := make([]bool, 3)
 	if checks, _, err := v.Client.Health().Node(other.Name, (&api.QueryOptions{}).WithContext(ctx)); err == nil {

@@ -21,7 +21,7 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// How long clusters of real processes are treated badly.
+// These flags set the duration and the random seed of the fault injection tests.
 var (
 	faultTime = flag.Duration("faults", 0, "how long TestFaults goes on, at least; it takes each cluster through each fault once at least, and 0 skips it")
 	faultSeed = flag.Uint64("faults.seed", 0, "where TestFaults begins; 0 takes MUSTER_TEST_SEED")
@@ -44,7 +44,7 @@ const (
 	smallDisk = "size=64m"
 )
 
-// trial is one cluster under load, and what is done to it.
+// trial is a cluster under load, with the state that is needed to inject faults into it.
 type trial struct {
 	*proctest.Cluster
 	load   *agenttest.Load
@@ -52,13 +52,14 @@ type trial struct {
 	stop   time.Duration
 }
 
-// fault is something that is done to a cluster under load, and undone.
+// fault is a named function that injects a failure into a cluster under load, and then repairs it.
 type fault struct {
 	name string
 	do   func(t *testing.T, x *trial)
 }
 
-// course is a cluster and the faults that it goes through in any order.
+// course is a test scenario: a cluster configuration and the faults to inject. The faults run in
+// random order unless ordered is set.
 type course struct {
 	name             string
 	servers, clients int
@@ -94,8 +95,8 @@ var courses = []course{
 	}},
 }
 
-// earlySnapshots takes snapshots soon and leaves little log, noSnapshots none for
-// very long.
+// With earlySnapshots, servers take Raft snapshots often and keep few log entries. With
+// noSnapshots, they take no snapshot during a test.
 const (
 	earlySnapshots = `
 raft_snapshot_threshold = 150
@@ -105,8 +106,8 @@ raft_trailing_logs = 50
 	noSnapshots = "raft_snapshot_threshold = 10000000\n" + agenttest.HolderSettings
 )
 
-// Whatever happens to the servers of a cluster, what it answered stays true: see
-// [agenttest.History.Check].
+// TestFaults injects faults into clusters under load, and checks that the responses that clients
+// received remain consistent. See [agenttest.History.Check].
 func TestFaults(t *testing.T) {
 	if *faultTime == 0 {
 		t.Skip("it takes minutes: give -faults")
@@ -130,7 +131,7 @@ func TestFaults(t *testing.T) {
 	t.Logf("%d rounds with %d operations in %s", rounds, operations.Load(), time.Since(began).Round(time.Second))
 }
 
-// run takes a cluster through the course, and returns how many operations it took.
+// run starts a cluster, injects the course's faults, and returns the number of client operations.
 func (c course) run(t *testing.T, random *rand.Rand) int {
 	x := &trial{Cluster: newFastCluster(t, c.servers, c.clients, c.extra+agenttest.HolderSettings), random: random, stop: stopShort}
 	if *faultTime >= longFaults {
@@ -218,7 +219,7 @@ func (x *trial) awaitOperations(t *testing.T, n int) {
 	}
 }
 
-// living are the agents that the test did not kill.
+// living returns the agents that are running.
 func (x *trial) living() []*proctest.Agent {
 	var out []*proctest.Agent
 	for _, v := range x.Agents() {
@@ -229,7 +230,8 @@ func (x *trial) living() []*proctest.Agent {
 	return out
 }
 
-// killAndReturn kills servers, and starts them again when the others have gone on.
+// killAndReturn kills servers, and restarts them after the remaining agents have served more
+// operations.
 func (x *trial) killAndReturn(t *testing.T, servers ...*proctest.Agent) {
 	t.Helper()
 	for _, v := range servers {
@@ -274,7 +276,8 @@ func rollingRestart(t *testing.T, x *trial) {
 	}
 }
 
-// wipe kills a server, takes its data away, and starts it again.
+// wipe kills a random server, deletes its data directory, and restarts it. If keepID is set, the
+// server keeps its node ID.
 func (x *trial) wipe(t *testing.T, keepID bool) {
 	v := x.Servers[x.random.IntN(len(x.Servers))]
 	v.Kill(t)
@@ -298,7 +301,7 @@ func (x *trial) wipe(t *testing.T, keepID bool) {
 	v.Start(t)
 }
 
-// mountSmall puts the data of all servers on small disks.
+// mountSmall mounts a small tmpfs on each server's data directory, so that a test can fill it.
 func (x *trial) mountSmall(t *testing.T) {
 	for _, v := range x.Servers {
 		if err := os.MkdirAll(v.DataDir(), 0o700); err != nil {
@@ -319,8 +322,8 @@ type endless struct{}
 
 func (endless) Read(p []byte) (int, error) { return len(p), nil }
 
-// fill fills the disk of a server for a while. The others go on, with another
-// leader if they need one.
+// fill keeps a server's disk full for a while. The other servers must keep working, and elect
+// another leader if necessary.
 func (x *trial) fill(t *testing.T, v *proctest.Agent) {
 	path := filepath.Join(v.DataDir(), "filler")
 	filler, err := os.Create(path)
@@ -350,7 +353,8 @@ func (x *trial) fill(t *testing.T, v *proctest.Agent) {
 	}
 }
 
-// missLog lets a server miss so much that its leader has no log for it any more.
+// missLog kills a follower, and restarts it only after the leader has discarded the log entries
+// that the follower missed.
 func missLog(t *testing.T, x *trial) {
 	v := x.Followers(x.Leader(t))[x.random.IntN(2)]
 	v.Kill(t)
@@ -358,7 +362,7 @@ func missLog(t *testing.T, x *trial) {
 	v.Start(t)
 }
 
-// longLog restarts all servers with a long log behind an old snapshot.
+// longLog restarts all servers when each has an old snapshot and many log entries after it.
 func longLog(t *testing.T, x *trial) {
 	for _, v := range x.Servers {
 		if names, _ := filepath.Glob(filepath.Join(v.DataDir(), "raft", "snapshots", "*-*-*")); len(names) == 0 {

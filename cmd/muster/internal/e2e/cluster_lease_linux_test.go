@@ -77,11 +77,13 @@ func readFromDeposedLeader(t *testing.T, path string) error {
 	return err
 }
 
-// suspendLeader suspends a leader whose lease is valid and whose Raft loop is blocked until its log is resumed.
+// suspendLeader suspends the leader's process while its lease is valid and its Raft loop is blocked
+// on writing a log message. The loop stays blocked until the caller resumes the leader's logPipe.
 //
-// The loop must block before the process is suspended. Otherwise it may find a request of the new
-// leader when it resumes, and step down without logging first. So one follower is suspended, and the
-// loop blocks on the warning about that. Heartbeats to the other follower still renew the lease.
+// The loop must block before the process is suspended. Otherwise the loop could find a request from
+// the new leader when the process resumes, and step down without logging first. suspendLeader
+// therefore suspends one follower, and the loop blocks when it logs a warning about that follower.
+// Heartbeats to the other follower still renew the lease.
 func (x *trial) suspendLeader(t *testing.T, logs map[*proctest.Agent]*logPipe) (leader *proctest.Agent) {
 	t.Helper()
 	x.load.Pause() // a disk write that spans the suspension would count as a hung disk
@@ -123,7 +125,8 @@ func awaitBlockedLeader(ctx context.Context, a *proctest.Agent) error {
 	}
 }
 
-// checkRaftBlocked returns an error unless a server's Raft loop is in the leader state and writes to the log.
+// checkRaftBlocked returns an error unless a goroutine dump shows that the server's Raft loop is in
+// the leader state and is writing a log message.
 func checkRaftBlocked(ctx context.Context, a *proctest.Agent) error {
 	ctx, cancel := context.WithTimeout(ctx, progressLimit)
 	defer cancel()

@@ -24,7 +24,7 @@ func threeServers(t *testing.T) *proctest.Cluster {
 	return c
 }
 
-// expectPeers waits until so many servers vote, one of them as the leader.
+// expectPeers waits until the agent lists want voters, exactly one of which is the leader.
 func expectPeers(t *testing.T, p *proctest.Agent, want int) {
 	t.Helper()
 	eventually(t, settleLimit, fmt.Sprintf("%d servers vote", want), func(context.Context) error {
@@ -37,7 +37,8 @@ func expectPeers(t *testing.T, p *proctest.Agent, want int) {
 	})
 }
 
-// The commands that change who takes part, on three servers.
+// TestE2EClusterCommands runs the commands that change leadership and membership in a cluster of
+// three servers.
 func TestE2EClusterCommands(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -91,7 +92,8 @@ func TestE2EClusterCommands(t *testing.T) {
 	muster(t, leader, "kv", "put", "still", "here").Check(t, clitest.Want{Out: "Success! Data written to: still\n"})
 }
 
-// Two of three servers are gone for good; what is left of the third goes on.
+// After two of three servers are permanently lost, the cluster can be recovered from the third
+// server's data.
 func TestE2EQuorumLost(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -22,10 +22,11 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
 )
 
-// upgradeTime is how long clusters are upgraded.
+// upgradeTime is the minimum time for which TestUpgrade repeats each scenario.
 var upgradeTime = flag.Duration("upgrade", 0, "minimum duration of TestUpgrade for each release and course; each runs at least once, and 0 skips the test")
 
-// The load runs for as long as the restarts take, and leaves CPU time to the other clusters.
+// These constants keep the load light. It runs for as long as the restarts take, and must leave CPU
+// time to the clusters of parallel subtests.
 const (
 	upgradeClients        = 1 // of HTTP, at each agent
 	upgradeEtcdPace       = 250 * time.Millisecond
@@ -34,8 +35,8 @@ const (
 	upgradeProgress = 6
 )
 
-// upgrade is a cluster of the released version, of which one agent after the other goes
-// on as another version, while clients work at all of them.
+// upgrade is a cluster that starts on a released version. Its agents are restarted on another
+// version one at a time, while clients send requests to all of them.
 type upgrade struct {
 	*trial
 	from    release
@@ -78,7 +79,8 @@ type upgradeCourse struct {
 	run     func(t *testing.T, u *upgrade)
 }
 
-// upgradeCourses lists the courses. After each of their steps, all agents must serve requests.
+// upgradeCourses lists the upgrade scenarios. After each step of a scenario, all agents must serve
+// requests.
 var upgradeCourses = []upgradeCourse{
 	{name: "servers first", run: serversFirst, repeats: true},
 	{name: "clients first", run: clientsFirst},
@@ -96,7 +98,7 @@ func serversFirst(t *testing.T, u *upgrade) {
 	u.renew(t, u.Clients...) // old clients have asked new servers
 }
 
-// clientsFirst upgrades a server that leads in the middle.
+// clientsFirst upgrades the client agents, then a follower, the leader, and the other follower.
 func clientsFirst(t *testing.T, u *upgrade) {
 	u.renew(t, u.Clients...) // new clients ask old servers
 	leader := u.Leader(t)
@@ -139,7 +141,8 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-// repeatUpgrade starts a subtest that takes a slot of busy, and runs rounds for the time of -upgrade.
+// repeatUpgrade starts a parallel subtest that calls run repeatedly for the duration of the
+// -upgrade flag. busy is a semaphore that limits how many such subtests run at once.
 func repeatUpgrade(t *testing.T, name string, busy chan struct{}, run func(t *testing.T, seed uint64)) {
 	t.Run(name, func(t *testing.T) {
 		t.Parallel()
@@ -208,7 +211,8 @@ func (u *upgrade) startStoreClients(t *testing.T, restored bool) {
 	}
 }
 
-// putConcurrently sends single puts to one agent, which batches them. No transaction of the etcd workload can be batched.
+// putConcurrently sends concurrent etcd puts to one agent, which combines them into batches. The
+// regular etcd workload does not test batching, because none of its transactions can be batched.
 func (u *upgrade) putConcurrently(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, etcdCallTimeout)
 	defer cancel()
@@ -242,8 +246,8 @@ func (u *upgrade) checkPuts(t *testing.T) {
 	}
 }
 
-// useProtocol8 creates the objects of that protocol through an agent, and begins an import. The returned
-// function finishes the import through the same agent.
+// useProtocol8 creates, through agent v, the kinds of object that protocol version 8 added, and
+// begins a ZooKeeper import. The returned function finishes the import through the same agent.
 func (u *upgrade) useProtocol8(t *testing.T, v *proctest.Agent, name string) (finishImport func()) {
 	t.Helper()
 	u.bridges = append(u.bridges, createKubernetesBridge(t, v, u.kubernetes, name))
@@ -272,8 +276,8 @@ func (u *upgrade) awaitAllClients(t *testing.T) {
 	}
 }
 
-// awaitChecks waits until both checks of an agent pass, and remembers them, or wants
-// them to be what they were.
+// awaitChecks waits until both checks of an agent pass. The first call for an agent records the
+// checks, and later calls require them to be unchanged.
 func (u *upgrade) awaitChecks(t *testing.T, v *proctest.Agent) {
 	t.Helper()
 	eventually(t, settleLimit, "the checks of "+v.Name+" pass", func(context.Context) error {
@@ -296,8 +300,8 @@ func (u *upgrade) awaitChecks(t *testing.T, v *proctest.Agent) {
 	})
 }
 
-// renew stops agents in order, one after the other, and starts the other version on
-// their folders.
+// renew stops each agent in turn, and restarts it with the other version's binary and the same data
+// directory.
 func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 	t.Helper()
 	for _, v := range agents {
@@ -342,7 +346,7 @@ func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 	}
 }
 
-// handOver makes a server lead.
+// handOver transfers leadership to the given server.
 func (u *upgrade) handOver(t *testing.T, to *proctest.Agent) {
 	t.Helper()
 	former := u.Leader(t)
@@ -364,7 +368,8 @@ func (u *upgrade) handOver(t *testing.T, to *proctest.Agent) {
 	})
 }
 
-// nobodyElseNoticed requires that only excused requests have failed since its last call.
+// nobodyElseNoticed fails the test for each request that has failed since the previous call, unless
+// excused returns true for the failure. what names the step in the error message.
 func (u *upgrade) nobodyElseNoticed(t *testing.T, what string, excused func(agenttest.Failure) bool) {
 	t.Helper()
 	failures := u.load.Failures()
@@ -376,7 +381,7 @@ func (u *upgrade) nobodyElseNoticed(t *testing.T, what string, excused func(agen
 	u.told = len(failures)
 }
 
-// finish wants all that clients were ever told to be true.
+// finish stops the clients, and checks that all the responses that they received are consistent.
 func (u *upgrade) finish(t *testing.T) {
 	t.Helper()
 	u.load.Stop()

@@ -11,8 +11,10 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// upgradeSharedNode upgrades the members of a shared node, while applications register, report and deregister
-// at each in turn. DNS must always have the healthy instances, and lack the deregistered ones.
+// upgradeSharedNode upgrades the members of a shared node, which is one catalog node that several
+// agents manage together. Meanwhile, applications register, report check results and deregister
+// through each member in turn. DNS must always return the healthy instances, and never the
+// deregistered ones.
 func upgradeSharedNode(t *testing.T, released string) {
 	c := newCluster(t, 3, 0, inSharedNode)
 	next := c.Binary

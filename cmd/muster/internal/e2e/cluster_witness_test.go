@@ -24,8 +24,9 @@ const (
 	witnessInterval = 50 * time.Millisecond
 )
 
-// witness asks the DNS of every agent of a fleet all the time for the instances of
-// steady. Those of all agents are to be there but those of one that is away.
+// witness continuously queries every agent's DNS server for the service steady, which has one
+// instance on each agent. Each reply must contain all instances, except that of an agent that the
+// test has marked as away.
 type witness struct {
 	fleet  *proctest.Cluster
 	cancel context.CancelFunc
@@ -38,7 +39,7 @@ type witness struct {
 	looks  int
 }
 
-// startWitness registers the instances and begins to look.
+// startWitness registers an instance on each agent, and starts the DNS queries.
 func startWitness(t *testing.T, f *proctest.Cluster) *witness {
 	t.Helper()
 	for i, v := range f.Agents() {
@@ -61,8 +62,9 @@ func startWitness(t *testing.T, f *proctest.Cluster) *witness {
 	return w
 }
 
-// registerSteady registers the instance of an agent, with a state that an agent keeps on
-// disk, and another service whose state it finds out again.
+// registerSteady registers two services with an agent. The instance of steady has a TTL check,
+// whose status the agent must restore from disk after a restart. The service "probed" has a TCP
+// check, which the agent runs again.
 func registerSteady(t *testing.T, v *proctest.Agent, number int) {
 	t.Helper()
 	for _, s := range []*api.AgentServiceRegistration{
@@ -78,16 +80,18 @@ func registerSteady(t *testing.T, v *proctest.Agent, number int) {
 	}
 }
 
-// steadyPort is the port of the instance of an agent, by the agent's place in the fleet.
+// steadyPort returns the port of the steady instance on the agent with the given index in the
+// cluster.
 func steadyPort(number int) int { return number + 1 }
 
-// stop ends the looking.
+// stop ends the DNS queries, and waits for their goroutines.
 func (w *witness) stop() {
 	w.cancel()
 	w.group.Wait()
 }
 
-// excuse says which agent is away; nil is none.
+// excuse marks agent v as away, so that its instance may be missing from DNS. If v is nil, no agent
+// is away.
 func (w *witness) excuse(v *proctest.Agent) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -105,8 +109,8 @@ func (w *witness) await(t *testing.T) {
 	}
 }
 
-// look asks an agent that is there, and remembers what is wrong if nobody left or came
-// back meanwhile.
+// look queries the agent at, unless it is marked as away. It records a failure only if excuse was
+// not called during the query.
 func (w *witness) look(at *proctest.Agent) {
 	w.mu.Lock()
 	turn, away := w.turn, w.away
@@ -123,7 +127,8 @@ func (w *witness) look(at *proctest.Agent) {
 	}
 }
 
-// ask wants an agent to know the instances of all agents but one.
+// ask returns an error unless the DNS server of the agent at returns every agent's instance. The
+// instance of the agent away may be missing.
 func (w *witness) ask(ctx context.Context, at, away *proctest.Agent) error {
 	question := new(dns.Msg)
 	question.SetQuestion(steady+".service.consul.", dns.TypeSRV)
@@ -144,7 +149,7 @@ func (w *witness) ask(ctx context.Context, at, away *proctest.Agent) error {
 	return nil
 }
 
-// take returns what was wrong since it was last asked.
+// take returns the failures that were recorded since the previous call.
 func (w *witness) take() []agenttest.Failure {
 	w.mu.Lock()
 	defer w.mu.Unlock()

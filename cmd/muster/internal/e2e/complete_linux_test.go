@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// TestE2EShellsComplete types in the real shells. That a key has signs that mean something to a
-// shell does no harm.
+// TestE2EShellsComplete tests tab completion in real shells. Completing a key that contains shell
+// metacharacters must not execute them.
 func TestE2EShellsComplete(t *testing.T) {
 	t.Parallel()
 	const key = `app/a $(touch "made") b`

@@ -15,8 +15,9 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// interruptedDebug has the command watch an agent, interrupts it once something was saved, and
-// returns the files of the archive, which is whole all the same.
+// interruptedDebug runs "muster debug" against an agent, and interrupts the command after it has
+// saved some data. It returns the files in the archive, which must be valid despite the
+// interruption.
 func interruptedDebug(t *testing.T, p *proctest.Agent, flags ...string) map[string]string {
 	t.Helper()
 	folder := t.TempDir()

@@ -95,7 +95,7 @@ func (h *demoHost) command(line string, environment ...string) *exec.Cmd {
 	return cmd
 }
 
-// start runs the demo until it has printed a text.
+// start starts the demo, and waits until its output contains until.
 func (h *demoHost) start(until string, environment ...string) *proctest.Process {
 	h.t.Helper()
 	p := proctest.Start(h.t, h.command("bin/muster demo", environment...))
@@ -180,7 +180,8 @@ func (h *demoHost) stop(p *proctest.Process, sig os.Signal) {
 // demoVariables matches what differs between runs: the directory, the version and which server leads.
 var demoVariables = regexp.MustCompile(`/\S*/muster-demo-\d+|server-\d|:180[123]\d|0\.\d+\.\d+\S*\n`)
 
-// sameLines compares outputs, apart from those parts and the order of lines.
+// sameLines reports whether two outputs are equal, ignoring the order of lines and the text that
+// demoVariables matches.
 func sameLines(a, b string) bool {
 	lines := func(text string) []string {
 		return slices.Sorted(strings.Lines(demoVariables.ReplaceAllString(text, "\n")))
@@ -188,7 +189,7 @@ func sameLines(a, b string) bool {
 	return slices.Equal(lines(a), lines(b))
 }
 
-// TestDemo runs the commands of the manual's page, and those that the demo prints.
+// TestDemo runs the commands in docs/getting-started.md, and the commands that the demo prints.
 func TestDemo(t *testing.T) {
 	h := newDemoHost(t)
 	demo := h.start("Press Ctrl-C")

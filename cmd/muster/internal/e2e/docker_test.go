@@ -16,7 +16,8 @@ import (
 
 var dockerEngine = flag.Bool("docker", false, "build and run the container image with a Docker engine")
 
-// userEnvironment is read before TestMain hides the user's engine.
+// userEnvironment is the process's original environment, saved before TestMain overrides the
+// settings that point to the user's Docker engine.
 var userEnvironment = os.Environ()
 
 const (
@@ -30,8 +31,8 @@ const (
 	healthyLimit = time.Minute
 )
 
-// The image builds, runs without rights, finds itself healthy, and keeps its
-// data in its volume.
+// The Docker image builds, runs without privileges, passes its own health check, and keeps its data
+// in its volume.
 func TestDocker(t *testing.T) {
 	if !*dockerEngine {
 		t.Skip("building an image takes minutes; run with -docker")
@@ -95,8 +96,7 @@ func docker(t *testing.T, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// startContainer starts a container that goes, with its volume, when the test
-// ends.
+// startContainer starts a container, and removes it and its volumes when the test ends.
 func startContainer(t *testing.T, image string, args ...string) (id string) {
 	t.Helper()
 	id = docker(t, append([]string{"run", "--detach", image}, args...)...)
@@ -121,8 +121,8 @@ func awaitHealthy(t *testing.T, id string) {
 	})
 }
 
-// baseImage is an image to compile in: the one that the Dockerfile names where
-// it can be had, or else one made of this machine's own tools.
+// baseImage returns the image in which to compile Muster. That is the Dockerfile's Go image if it
+// is present or can be pulled, and otherwise an image built from this machine's tools.
 func baseImage(t *testing.T) string {
 	t.Helper()
 	const usual = "golang:1.26.7"
@@ -138,8 +138,8 @@ func baseImage(t *testing.T) string {
 	return importBase(t)
 }
 
-// importBase makes an image of the Go toolchain, a shell with what the Dockerfile
-// calls, and the modules that were already fetched.
+// importBase creates an image from this machine's Go toolchain, its module download cache, a shell,
+// and the commands that the Dockerfile runs.
 func importBase(t *testing.T) string {
 	t.Helper()
 	root, modules := goEnv(t, "GOROOT"), filepath.Join(goEnv(t, "GOMODCACHE"), "cache", "download")
@@ -187,7 +187,7 @@ func importBase(t *testing.T) string {
 	return name
 }
 
-// goEnv is a setting of the Go toolchain.
+// goEnv returns the value that "go env" prints for name.
 func goEnv(t *testing.T, name string) string {
 	t.Helper()
 	out, err := exec.Command("go", "env", name).Output()
@@ -197,7 +197,7 @@ func goEnv(t *testing.T, name string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// lastLine is the last line of an output that is not empty.
+// lastLine returns the last non-empty line of out.
 func lastLine(out []byte) string {
 	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
 	return lines[len(lines)-1]

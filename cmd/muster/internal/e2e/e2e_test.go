@@ -19,8 +19,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// An instance is seen in DNS while its check passes, and only then; all of it
-// outlives a restart.
+// An instance is in DNS only while its check passes. Registrations and check results survive a
+// restart of the agent.
 func TestE2EServiceLife(t *testing.T) {
 	t.Parallel()
 	s := proctest.NewConfig(t, "")
@@ -58,8 +58,8 @@ func TestE2EServiceLife(t *testing.T) {
 	expectPorts(t, p, name)
 }
 
-// Checks that the agent runs itself: one against the agent's own port, and one
-// against a port that closes.
+// TestE2ERunningChecks tests checks that the agent runs itself. One check targets the agent's own
+// port, and another targets a port that the test closes.
 func TestE2ERunningChecks(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -87,7 +87,7 @@ func TestE2ERunningChecks(t *testing.T) {
 
 func instanceID(port int) string { return "web-" + strconv.Itoa(port) }
 
-// registerInstances registers instances of web, each with a check that waits to be told.
+// registerInstances registers an instance of the service web for each port, each with a TTL check.
 func registerInstances(t *testing.T, p *proctest.Agent, ports ...int) {
 	t.Helper()
 	for _, port := range ports {
@@ -101,7 +101,7 @@ func registerInstances(t *testing.T, p *proctest.Agent, ports ...int) {
 	}
 }
 
-// passes tells the state of an instance's check.
+// passes sets the status of an instance's TTL check.
 func passes(t *testing.T, p *proctest.Agent, id, status string) {
 	t.Helper()
 	if err := p.Client.Agent().UpdateTTL("service:"+id, "", status); err != nil {
@@ -109,7 +109,7 @@ func passes(t *testing.T, p *proctest.Agent, id, status string) {
 	}
 }
 
-// The commands of the binary against a running agent.
+// TestE2ECommands runs the binary's CLI commands against a running agent.
 func TestE2ECommands(t *testing.T) {
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, ""))
@@ -185,7 +185,7 @@ func TestE2ESignals(t *testing.T) {
 	}
 }
 
-// SIGHUP takes over a changed file; a broken one changes nothing.
+// SIGHUP applies a changed configuration file. An invalid file changes nothing.
 func TestE2EReload(t *testing.T) {
 	t.Parallel()
 	s := proctest.NewConfig(t, "")
@@ -210,7 +210,7 @@ func TestE2EReload(t *testing.T) {
 	expectPorts(t, p, "web.service.consul.")
 }
 
-// What keeps an agent from starting is said on standard error, with exit code 1.
+// An agent that cannot start prints the reason to standard error, and exits with code 1.
 func TestE2EStartErrors(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -43,7 +43,8 @@ func TestEtcdProcessFaults(t *testing.T) {
 	})
 }
 
-// etcd's guarantees hold while servers lose each other but keep their clients.
+// etcd's guarantees hold while servers are partitioned from each other, but remain reachable by
+// their clients.
 func TestEtcdPartitions(t *testing.T) {
 	requireEtcdFlag(t)
 	t.Parallel()
@@ -125,7 +126,8 @@ func (w *etcdWorkload) outlast(victim int) {
 
 func (w *etcdWorkload) awaitWrites(except int) { w.expectWrites(except, 15)() }
 
-// expectWrites begins to count the writes for which the returned function waits.
+// expectWrites returns a function that waits until each agent has acknowledged count more writes,
+// counted from the call of expectWrites. The agent with the index except is exempt.
 func (w *etcdWorkload) expectWrites(except int, count int64) (await func()) {
 	var before []int64
 	w.locked(func() { before = slices.Clone(w.writes) })

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// etcdHistory is what etcd clients observed. Revisions name the serial order, so checking it needs no search.
-// All times are offsets on one monotonic clock.
+// etcdHistory records what etcd clients observed. Revisions give the serial order of the
+// transactions, so the checker does not have to search for a valid order. All times are offsets on
+// one monotonic clock.
 type etcdHistory struct {
 	log     []etcdEvent // every event, as one watcher received them
 	txns    []etcdTxn
@@ -89,7 +90,8 @@ func (h *etcdHistory) replay() ([]etcdRevision, error) {
 // neverReturned is the return time of a transaction that committed without its client's knowledge.
 const neverReturned = time.Duration(math.MaxInt64)
 
-// committed returns the transactions that took effect. Each revision needs exactly one, or a lease, as its cause.
+// committed returns the transactions that took effect. It returns an error unless each revision was
+// caused by exactly one transaction or by the expiry of a lease.
 func (h *etcdHistory) committed(revisions []etcdRevision) ([]etcdTxn, error) {
 	unclaimed := map[string]int64{}
 	for _, r := range revisions[2:] {
@@ -149,7 +151,8 @@ func (x *etcdTxn) check(revisions []etcdRevision) error {
 	return nil
 }
 
-// checkEtcdRealTime checks that no transaction is ordered after one that was sent after it had returned.
+// checkEtcdRealTime checks that the serial order respects real time: if transaction A returned
+// before B was sent, A must not be ordered after B.
 func checkEtcdRealTime(txns []etcdTxn) error {
 	position := func(x etcdTxn) int64 { // a revision's write precedes its reads
 		if x.wrote {

@@ -97,7 +97,8 @@ func (w *etcdWorkload) locked(f func()) {
 	f()
 }
 
-// update reads a current or past state, then writes three keys, often on the condition that another is unchanged.
+// update reads the keys at the current or a past revision, then puts two keys and deletes a third
+// in one transaction. The transaction is often conditional on a key being unchanged since the read.
 func (w *etcdWorkload) update(ctx context.Context, agent int) {
 	var read etcdTxn
 	if rand.N(4) == 0 {
@@ -184,7 +185,8 @@ func (w *etcdWorkload) holdLease(ctx context.Context, agent int) {
 	}
 }
 
-// compact stays behind the log's watcher, but overtakes the watchers of unavailable agents.
+// compact compacts the store up to the last revision in w.log. The watcher that fills w.log
+// therefore loses no event, but watchers at unavailable agents can fall behind the compaction.
 func (w *etcdWorkload) compact(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -28,9 +28,10 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/commands"
 )
 
-// usable are the arguments with which each command does its work, if somebody answers. FOLDER is an
-// empty folder, FILE is one that is there. What follows reads only prints data, so it can be given
-// again; a command that prints other things than data has no -format.
+// usable maps each command to arguments with which it succeeds if an agent responds. FOLDER stands
+// for an empty directory, and FILE for an existing file. The word "reads" marks a command that only
+// prints data, and can therefore be repeated. A command that prints anything other than data has no
+// -format flag.
 var usable = map[string]string{
 	"acl auth-method create":        "-name=ci -type=jwt -config={}",
 	"acl auth-method delete":        "-name=ci",
@@ -158,10 +159,11 @@ var usable = map[string]string{
 	"zookeeper import":              "-abort",
 }
 
-// withoutForm print data that has one form, or one line for people.
+// withoutForm lists the commands that print data but have no -format flag, because their output has
+// a fixed format or is a single human-readable line.
 var withoutForm = map[string]bool{"completion": true, "health": true, "keygen": true, "kv export": true, "watch": true}
 
-// tried is a command with arguments that would do.
+// tried is a command under test, with valid arguments.
 type tried struct {
 	*cli.Command
 	name   string // without that of the program
@@ -172,7 +174,8 @@ type tried struct {
 	asks   bool // an agent
 }
 
-// everyCommand returns all commands of the program. One without a line above fails the test.
+// everyCommand returns all commands of the program. It fails the test if a command has no entry in
+// usable.
 func everyCommand(t *testing.T) []tried {
 	t.Helper()
 	var all []tried
@@ -210,7 +213,8 @@ func everyCommand(t *testing.T) []tried {
 	return all
 }
 
-// run runs the command with more flags, and fails the test if it does not end.
+// run runs the command in this process with additional flags, and fails the test if the command
+// does not return in time.
 func (c tried) run(t *testing.T, out io.Writer, flags ...string) clitest.Result {
 	t.Helper()
 	line := append(append(strings.Fields(c.name), flags...), c.args...)
@@ -229,7 +233,8 @@ func (c tried) run(t *testing.T, out io.Writer, flags ...string) clitest.Result 
 	}
 }
 
-// expectFailure looks for one clear message, the right exit code, and nothing left behind.
+// expectFailure checks that the command printed one error message that contains want, exited with
+// its failure code, and left no files behind.
 func (c tried) expectFailure(t *testing.T, got clitest.Result, want string) {
 	t.Helper()
 	code := cli.ExitFailed
@@ -244,7 +249,7 @@ func (c tried) expectFailure(t *testing.T, got clitest.Result, want string) {
 	}
 }
 
-// Each command says what is wrong with its arguments, and does nothing.
+// Each command reports invalid arguments with an error, and has no other effect.
 func TestEveryCommandRefusesArguments(t *testing.T) {
 	for _, c := range everyCommand(t) {
 		c.expectFailure(t, c.run(t, nil, "-nonsense"), "flag provided but not defined: -nonsense")
@@ -264,8 +269,8 @@ func TestEveryCommandRefusesArguments(t *testing.T) {
 	}
 }
 
-// Each command that needs an agent says where it looked for one, and how to say that it is
-// elsewhere.
+// If no agent is reachable, each command that needs one reports the address that it tried, and how
+// to specify another address.
 func TestEveryCommandWithoutAgent(t *testing.T) {
 	closed := fmt.Sprint("127.0.0.1:", agenttest.Ports(t, 1)[0]) // reserved, so that no other test listens there
 	for _, c := range everyCommand(t) {
@@ -280,7 +285,7 @@ func TestEveryCommandWithoutAgent(t *testing.T) {
 	}
 }
 
-// No command waits without end for an agent that takes connections and does not answer.
+// Every command times out if the agent accepts connections but never responds.
 func TestEveryCommandAtFrozenAgent(t *testing.T) {
 	t.Setenv("MUSTER_HTTP_TIMEOUT", "100ms")
 	frozen, err := net.Listen("tcp", "127.0.0.1:0") // the system takes connections for it
@@ -297,8 +302,8 @@ func TestEveryCommandAtFrozenAgent(t *testing.T) {
 	all.Wait()
 }
 
-// finishing are the commands that have something to finish when the user interrupts them, with
-// their exit codes. The others end by the signal.
+// finishing maps the commands that handle an interrupt and clean up to their exit codes. All other
+// commands are terminated by the signal.
 var finishing = map[string]int{"exec": 1, "lock": 1, "monitor": 0, "snapshot agent": 0, "snapshot restore": 1, "snapshot save": 1, "watch": 0}
 
 // Each command can be interrupted while it waits for an agent that does not answer.
@@ -343,7 +348,7 @@ func TestE2EEveryCommandInterrupted(t *testing.T) {
 	})
 }
 
-// sideBySide tries commands, a few at a time.
+// sideBySide calls try for each command, with a limited number of concurrent calls.
 func sideBySide(t *testing.T, all []tried, try func(tried)) {
 	t.Helper()
 	var group sync.WaitGroup
@@ -358,7 +363,7 @@ func sideBySide(t *testing.T, all []tried, try func(tried)) {
 	group.Wait()
 }
 
-// start runs the command in a process of its own, and returns how it ended, and its errors.
+// start runs the command in a separate process, and returns its exit state and standard error.
 func (c tried) start(t *testing.T, out *os.File, flags []string, meanwhile func(*os.Process)) (*os.ProcessState, string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), tourLimit)
@@ -381,12 +386,13 @@ func (c tried) start(t *testing.T, out *os.File, flags []string, meanwhile func(
 	return command.ProcessState, errs.String()
 }
 
-// withoutToken are commands for which an unknown token is no hindrance, and those that say
-// something else of it.
+// withoutToken lists the commands that do not report an unknown token as such, because they either
+// succeed with it or print a different error.
 var withoutToken = map[string]bool{"catalog datacenters": true, "health": true, "acl bootstrap": true, "acl auth-method create": true, "login": true}
 
-// Each command that asks an agent says that this does not know the token. Each that prints data has
-// it as JSON, too, fails if it cannot be written, and ends quietly if nobody reads it.
+// Each command that contacts an agent reports a token that the agent does not know. Each command
+// that prints data also supports JSON, fails if its output cannot be written, and exits quietly if
+// the reader closes the pipe.
 func TestE2EEveryCommandAnswered(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -18,7 +18,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// onNodes does something else on each node.
+// onNodes is a shell script that succeeds on node n1, fails on n2, hangs on n3, and creates a file
+// on n4.
 const onNodes = `case $NODE in
 n1) echo fine;;
 n2) echo oh; exit 3;;
@@ -26,7 +27,8 @@ n3) sleep 300 & echo $! >$FOLDER/pid; echo working; wait;;
 n4) touch $FOLDER/refused;;
 esac`
 
-// A command runs on several machines, of which one fails, one is slow and one refuses.
+// "muster exec" runs a command on several nodes. It fails on one node and is slow on another, and a
+// third node refuses to run it.
 func TestE2EExec(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -114,7 +116,7 @@ func TestE2EExec(t *testing.T) {
 	muster(t, asker, "exec", may, "-wait=100ms", "-node=n4", "true").Check(t, clitest.Want{Out: "0 / 0 node(s) completed / acknowledged\n", Err: "disable_remote_exec = false", Code: 1})
 }
 
-// expectNoChild waits until the process is gone whose number is in the folder.
+// expectNoChild waits until the process whose ID is in the file folder/pid has exited.
 func expectNoChild(t *testing.T, folder string) {
 	t.Helper()
 	file := filepath.Join(folder, "pid")

@@ -24,9 +24,8 @@ const (
 	firstWriteLimit = 10 * time.Second
 )
 
-// The only server of a cluster takes writes as soon as its process runs, whether
-// it begins or begins again, and does not wait for others as long as an election
-// may take.
+// The only server of a cluster accepts writes right after its process starts, both at the first
+// start and after a restart. It does not wait for an election timeout.
 func TestFirstWrite(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -58,8 +57,8 @@ func TestFirstWrite(t *testing.T) {
 	}
 }
 
-// firstWrite starts the agent, returns how long after that it acknowledged a
-// write, and ends it.
+// firstWrite starts an agent, measures the time until it acknowledges a write, stops it, and
+// returns that time.
 func firstWrite(t *testing.T, s *proctest.Config, flag string) time.Duration {
 	t.Helper()
 	begin := time.Now()

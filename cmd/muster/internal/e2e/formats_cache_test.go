@@ -108,8 +108,10 @@ func (c *recordedCache) open(t *testing.T, folder string) *proctest.Agent {
 	return p
 }
 
-// expectSameGeneration checks that the cache follows a removal at the server. If the generation in the file differed
-// from the server's, the client agent would hold the instance for two minutes.
+// expectSameGeneration checks that the client agent's cache drops an instance as soon as the server
+// removes it. That shows that the cache file has the server's generation, the value that changes
+// when the servers lose data. With a different generation, the client agent would keep serving the
+// instance for two minutes.
 func (c *recordedCache) expectSameGeneration(t *testing.T, client, server *proctest.Agent) {
 	t.Helper()
 	sendChanges(t, server, []recordedChange{

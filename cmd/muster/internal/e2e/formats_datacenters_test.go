@@ -36,14 +36,15 @@ tls {
 }`, s.Ports.WAN, ca.Cert, own.Cert, own.Key)}
 }
 
-// secondaryFlags are those of the recorded server of the secondary datacenter.
+// secondaryFlags returns the command-line flags of the recorded server in the secondary datacenter.
 func secondaryFlags(t *testing.T, s *proctest.Config, ca *certstest.Pair) []string {
 	t.Helper()
 	return append(serverFlags(t, s, ca, "dc2"), "-hcl="+recordedACLs, "-hcl="+secondarySettings)
 }
 
-// awaitAuthorizedRead waits until a server resolves its default token. A server names itself as the leader before it has
-// applied its log, and a request waits only one second for that.
+// awaitAuthorizedRead waits until a server can resolve its default token. Waiting for a leader is
+// not enough: a server reports itself as the leader before it has applied its Raft log, and a
+// request waits only one second for the log to be applied.
 func awaitAuthorizedRead(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	eventually(t, settleLimit, "the server authorizes a read", func(ctx context.Context) error {
@@ -52,7 +53,8 @@ func awaitAuthorizedRead(t *testing.T, p *proctest.Agent) {
 	})
 }
 
-// joinWAN makes the primary join the secondary, which may not have the tokens to authorize that yet.
+// joinWAN makes the primary datacenter's server join the secondary's WAN pool. The request goes to
+// the primary, because the secondary may not yet have the tokens to authorize it.
 func joinWAN(t *testing.T, primary, secondary *proctest.Agent) {
 	t.Helper()
 	awaitAuthorizedRead(t, primary)

@@ -19,16 +19,18 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// A recorded server has moved between these ports.
+// These are the server ports of the recorded server before and after it moved to a new address.
 const (
 	portBeforeMove = 11446
 	portAfterMove  = 11447
 )
 
-// originalText is a part of the error of a copy that has found its original.
+// originalText is part of the error that a server reports if it runs on a copied data directory and
+// finds the original server running.
 var originalText = "running at " + recordedAddress(portBeforeMove)
 
-// outdatedText is a part of the error of an old host that has found the moved server.
+// outdatedText is part of the error that a server reports if it starts on its old host and finds
+// that it has moved to another host.
 const outdatedText = "with the same node ID and newer data"
 
 func recordedAddress(port int) string { return fmt.Sprint("127.0.0.1:", port) }
@@ -43,7 +45,8 @@ type recordedHosts struct {
 	Fork uint64 `json:"fork,omitempty"`
 }
 
-// recordHosts records a server, a copy that has found it running, the same server after a move, and its old host.
+// recordHosts records four data directories: an original server, a copy of it that has found the
+// original running, the server after a move to another address, and the data left on its old host.
 func recordHosts(t *testing.T, binary, folder string) *recordedHosts {
 	t.Helper()
 	s, original := recordedSettings(t, recordedMoving, true), filepath.Join(folder, "original.tar.gz")
@@ -140,7 +143,8 @@ func replaceBoot(t *testing.T, s *proctest.Config, id string) {
 	}
 }
 
-// openAfterReboot opens the reports of [recordChecks] in another boot. Only the failure must remain.
+// openAfterReboot starts an agent on the TTL check results that [recordChecks] saved, as if the
+// host had rebooted since. The agent must restore only the failing result.
 func openAfterReboot(t *testing.T, folder string) {
 	if currentBoot() == "" {
 		t.Skip("this host has no boot ID")

@@ -24,8 +24,9 @@ type unnumberedCheck struct {
 	status, output string
 }
 
-// unnumberedChecks returns three pairs of checks. The checks of each pair differ in only one part of
-// their identity: the name, the timing or the subject.
+// unnumberedChecks returns three pairs of checks. The checks of each pair differ in only one of the
+// properties by which the agent recognizes a check without an ID: its name, its timing, or what it
+// checks.
 func unnumberedChecks() []unnumberedCheck {
 	// The scripts finish only during the recording, so that a new run cannot pass the test.
 	script := func(output string) string {
@@ -71,7 +72,8 @@ func recordIdentities(t *testing.T, binary, folder string) {
 	packData(t, p, filepath.Join(folder, "identities.tar.gz"))
 }
 
-// openIdentities reverses the list of checks, which gives each check the former ID of another.
+// openIdentities starts the recorded agent with its list of checks reversed, which gives each check
+// the former default ID of another. Each check must still get its own saved result.
 func openIdentities(t *testing.T, folder string) {
 	checks := unnumberedChecks()
 	slices.Reverse(checks)

@@ -31,7 +31,8 @@ const (
 // It has the same certificate in every run.
 type kubernetesStub struct{ url, certificate string }
 
-// startKubernetesStub waits for the address if another test process is using it.
+// startKubernetesStub starts a kubernetesStub at address. If another test process is using the
+// address, it waits until the address is free.
 func startKubernetesStub(t *testing.T, address string) kubernetesStub {
 	t.Helper()
 	template := &x509.Certificate{

@@ -28,7 +28,8 @@ type recordedNotes struct {
 	Replaced string `json:"replaced"`
 }
 
-// recordedServerPort is the former server's port. It is part of the recorded data, like [recordedCheckAddress].
+// recordedServerPort is the port of the server that [recordReplacement] records. It cannot change,
+// because it is stored in the recorded data, like [recordedCheckAddress].
 const recordedServerPort = 11445
 
 // configuredChecks returns a flag that configures TTL checks. The one named "expired" has the given TTL.
@@ -111,8 +112,9 @@ func expectStatus(t *testing.T, p *proctest.Agent, id, status string) (c api.Age
 	return c
 }
 
-// recordRemovals records a server that has seen a service and a tag lose their last instance. A Raft snapshot
-// covers both changes, so the log cannot repeat them.
+// recordRemovals records the data of a server on which a service and a tag have lost their last
+// instance. A Raft snapshot covers both changes, so a later version cannot learn of them by
+// replaying the log.
 func recordRemovals(t *testing.T, binary, folder string) {
 	t.Helper()
 	p := launchBinary(t, binary, recordedSettings(t, recordedServer, true))
@@ -128,7 +130,9 @@ func recordRemovals(t *testing.T, binary, folder string) {
 	packData(t, p, filepath.Join(folder, "removals.tar.gz"))
 }
 
-// openRemovals looks both names up. The doctor reports such lookups only if the server remembers the removal.
+// openRemovals starts the server that [recordRemovals] recorded, and looks up the removed service
+// and the removed tag. "muster doctor" reports such lookups only if the server remembers the
+// removal.
 func openRemovals(t *testing.T, folder string) {
 	p := startServer(t, unpackedSettings(t, filepath.Join(folder, "removals.tar.gz"), recordedServer, true))
 	type finding struct{ Kind, Node, Service string }
@@ -149,8 +153,10 @@ func openRemovals(t *testing.T, folder string) {
 
 var formerPort = fmt.Sprint("-server-port=", recordedServerPort)
 
-// recordReplacement records a server whose cluster was recovered while it was stopped: before it meets its
-// successor, afterwards, and as a copy that has refused to join. It returns the beginning of the server's error.
+// recordReplacement records a server whose cluster was recovered from quorum loss while the server
+// was stopped. It saves the data in three states: before the server meets the recovered cluster,
+// afterwards, and as a copy that has refused to join. It returns the beginning of the server's
+// error.
 func recordReplacement(t *testing.T, binary, folder string) string {
 	t.Helper()
 	former, successor := recordedSettings(t, recordedFormer, true), recordedSettings(t, recordedSuccessor, true)
@@ -192,7 +198,8 @@ func recordReplacement(t *testing.T, binary, folder string) string {
 	return replacedText + details
 }
 
-// These are parts of the errors of a replaced server, and of one that may be a copy.
+// replacedText is part of the error of a server whose cluster was replaced by a recovery. copyText
+// is part of the error of a server whose data may be a copy of another server's.
 const (
 	replacedText = "was replaced by a recovery at "
 	copyText     = "may be a copy of a member's data"

@@ -17,7 +17,8 @@ import (
 // labeledService is the name of a service whose traffic policy publishes the weight in a metadata key and a tag.
 type labeledService string
 
-// createLabeledService also edits the policies of other services, in each way that keeps or removes labels.
+// createLabeledService creates a labeledService. It also edits the traffic policies of other
+// services, in each way that keeps or removes the labels (WeightMeta and WeightTag).
 func createLabeledService(t *testing.T, p *proctest.Agent, name string) labeledService {
 	t.Helper()
 	s := labeledService(name + "-labeled")
@@ -45,7 +46,8 @@ func deletePolicyByIndex(t *testing.T, p *proctest.Agent, path string, all bool)
 	sendChange(t, p, http.MethodDelete, recordedChange{path: fmt.Sprintf("%s?cas=%d&all=%t", path, policy.ModifyIndex, all)})
 }
 
-// setWeight omits the labels, which keeps them.
+// setWeight returns a request that sets the weight of the tag v1. The request omits WeightMeta and
+// WeightTag, so the policy keeps their values.
 func (s labeledService) setWeight(weight int) recordedChange {
 	return recordedChange{"/v1/traffic/" + string(s), fmt.Sprintf(`{"Weights":[{"Tag":"v1","Weight":%d}]}`, weight)}
 }
@@ -65,7 +67,8 @@ func (s labeledService) expectWeight(t *testing.T, p *proctest.Agent, weight int
 	})
 }
 
-// use checks that both labels follow a change of the weight.
+// use checks that the weight in the metadata key and in the tag changes when the policy's weight
+// changes.
 func (s labeledService) use(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	s.expectWeight(t, p, 7)
@@ -73,7 +76,8 @@ func (s labeledService) use(t *testing.T, p *proctest.Agent) {
 	s.expectWeight(t, p, 9)
 }
 
-// prepareRecovery stops a server, and makes its next start a recovery from quorum loss, which begins a generation.
+// prepareRecovery stops a server, and makes its next start a recovery from quorum loss. A recovery
+// begins a new generation, which tells agents that the servers may have lost data.
 func prepareRecovery(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	// A generation requires the recorded protocol version, which the leader writes before its own catalog entry.
@@ -132,7 +136,8 @@ func recordRecovered(t *testing.T, binary, folder string, want *recorded) {
 	want.NodeIDs[recordedRecovered] = packData(t, p, filepath.Join(folder, "recovered.tar.gz"))
 }
 
-// openRecovered starts that server, and a client agent that joins it only after answering from the recorded cache.
+// openRecovered starts the server that [recordRecovered] recorded. It also starts a client agent,
+// which must answer from the recorded cache before it joins the server.
 func openRecovered(t *testing.T, folder string, want recorded) {
 	client := want.Cache.open(t, folder)
 	p := startServer(t, unpackedSettings(t, filepath.Join(folder, "recovered.tar.gz"), recordedRecovered, true), recoveredFlags...)

@@ -17,9 +17,15 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// drainedService is the name of a service with one instance on each node. Both have the instance's port in their names.
-// 131 is available, 132 is a drained instance, and 133 is on a drained host. The host of 134 is drained, but not
-// registered. The instance 135 and the host of 136 are drained until [drainedService.edit].
+// drainedService is the name of a service whose instances are drained (taken out of service) in
+// different ways. Each instance has its own node, and the names of both contain the instance's
+// port:
+//
+//   - 131 is available.
+//   - 132 is a drained instance.
+//   - 133 is on a drained node.
+//   - The node of 134 is drained, but not registered.
+//   - The instance 135 and the node of 136 are drained until [drainedService.edit] is called.
 type drainedService string
 
 func createDrainedService(t *testing.T, p *proctest.Agent, name string) drainedService {
@@ -41,7 +47,8 @@ func (s drainedService) register(port int) recordedChange {
 		`{"Node":%q,"Address":"10.10.0.1","Service":{"ID":%[1]q,"Service":%q,"Port":%d}}`, s.id(port), s, port)}
 }
 
-// drainInstance omits the node, which the servers look up.
+// drainInstance returns a request that drains the instance with the given port. The request omits
+// the node, so the servers must look it up.
 func (s drainedService) drainInstance(port int, reason string) recordedChange {
 	return recordedChange{"/v1/drains", fmt.Sprintf(`{"Service":%q,"ServiceID":%q,"Reason":%q}`, s, s.id(port), reason)}
 }
@@ -61,7 +68,7 @@ func (s drainedService) expectPorts(t *testing.T, p *proctest.Agent, want ...uin
 	expectPorts(t, p, string(s)+".service.consul.", want...)
 }
 
-// edit replaces the reason of one drain, and ends one of each kind.
+// edit replaces the reason of one drain, and ends the drains of one instance and one node.
 func (s drainedService) edit(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	sendChanges(t, p, []recordedChange{s.drainInstance(132, "rollback ß")})
@@ -86,7 +93,9 @@ func (s drainedService) use(t *testing.T, p *proctest.Agent) {
 // [recordedKubernetesAddress].
 const recordedCheckAddress = "127.0.0.1:11444"
 
-// startCheckTarget serves that address. Call it after starting the Kubernetes stub, whose port excludes other tests.
+// startCheckTarget serves HTTP at recordedCheckAddress. Call it after starting the Kubernetes stub:
+// only one test at a time can hold the stub's fixed port, so no other test is then using this
+// address.
 func startCheckTarget(t *testing.T, recording bool) {
 	t.Helper()
 	listener, err := net.Listen("tcp", recordedCheckAddress)
@@ -111,10 +120,12 @@ func startCheckTarget(t *testing.T, recording bool) {
 // Their target responds differently after the recording, so each changes its status only if it runs with its expectation.
 type expectingService string
 
-// withoutExpecting is a URL-encoded filter that omits those checks from recorded responses.
+// withoutExpecting is a URL-encoded filter that omits the checks of an [expectingService] from
+// recorded responses.
 var withoutExpecting = url.QueryEscape(`Name != "expecting"`)
 
-// createExpectingService registers on the agent's shared node if it has one, and otherwise on its own.
+// createExpectingService registers an expectingService on the agent's shared node if it has one,
+// and otherwise on the agent's own node.
 func createExpectingService(t *testing.T, p *proctest.Agent, name string) expectingService {
 	t.Helper()
 	s := expectingService(name + "-expecting")
@@ -149,6 +160,7 @@ func (s expectingService) use(t *testing.T, p *proctest.Agent) {
 	s.expectCheck(t, p, "body", api.HealthCritical, "state: +UP")
 }
 
-// joiningAgent is the first write of an agent that has neither a gossip check nor a finished sync. A restore keeps it.
+// joiningAgent imitates the first catalog write of an agent that has neither a gossip health check
+// nor a finished anti-entropy sync. A snapshot restore must keep this registration.
 var joiningAgent = recordedChange{"/v1/catalog/register", `{"Node":"joining","ID":"11111111-2222-4333-8444-000000000011","Address":"10.12.0.1",
 	"NodeMeta":{"consul-version":"1.21.0"},"Service":{"Service":"joining","Port":141}}`}

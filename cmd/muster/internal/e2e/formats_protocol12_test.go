@@ -55,7 +55,8 @@ func (r recorded) expectIdentity(t *testing.T, p *proctest.Agent, name string) {
 	}
 }
 
-// recordedDeletions describes a server with the marks of reaped KV tombstones, and with deleted etcd keys.
+// recordedDeletions describes a recorded server that has deleted etcd keys and reaped KV
+// tombstones. The KV store keeps the indexes of reaped tombstones in [kv.Mark] rows.
 type recordedDeletions struct {
 	Sets    []deletionSet             `json:"sets"`
 	Answers map[string]recordedAnswer `json:"answers"`
@@ -68,15 +69,18 @@ type deletionSet struct {
 	Revision int64  `json:"revision"` // at which all etcd keys existed
 }
 
-// deletedEtcdKeys is the size of a set. Its square exceeds the number of keys that a transaction may visit.
+// deletedEtcdKeys is the number of deleted etcd keys in a deletionSet. Its square exceeds the
+// number of keys that a transaction may visit, which [deletionSet.writeAfterScans] relies on.
 const deletedEtcdKeys = 3000
 
-// deletionFlags allow transactions of that size.
+// deletionFlags returns more, plus a flag that opens the etcd port and allows transactions of
+// deletedEtcdKeys+1 operations.
 func deletionFlags(ports storePorts, more ...string) []string {
 	return append(more, fmt.Sprintf("-hcl=ports { etcd = %d }\netcd { max_txn_ops = %d }", ports.etcd, deletedEtcdKeys+1))
 }
 
-// recordDeletions records that server and its snapshot file. The other servers have too much memory for [reapEarly].
+// recordDeletions records the server that [recordedDeletions] describes, and its snapshot file. It
+// needs a separate server, because the other recorded servers have too much memory for [reapEarly].
 func recordDeletions(t *testing.T, binary, folder string, want *recorded) {
 	t.Helper()
 	const lowMemory = "-hcl=limits { memory_bytes = 67108864 }"
@@ -140,8 +144,8 @@ func createDeletionSet(t *testing.T, p *proctest.Agent, ports storePorts, name s
 	return s
 }
 
-// reapEarly makes a server with 64 MiB reap all tombstones, by adding more of them than it has room for.
-// It otherwise keeps them for 15 minutes.
+// reapEarly makes a server with a memory limit of 64 MiB reap all KV tombstones, by creating more
+// tombstones than fit. The server would otherwise keep them for 15 minutes.
 func reapEarly(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	const keyBytes, total = 100_000, 14_000_000
@@ -157,7 +161,7 @@ func reapEarly(t *testing.T, p *proctest.Agent) {
 	sendChange(t, p, http.MethodDelete, recordedChange{path: "/v1/kv/ballast/?recurse"})
 }
 
-// kvMarks returns the indexes of the KV store's marks in a snapshot file, by name.
+// kvMarks returns the last-modified indexes in a snapshot file's [kv.Mark] rows, by name.
 func kvMarks(t *testing.T, archive []byte) map[string]uint64 {
 	t.Helper()
 	marks := map[string]uint64{}
@@ -192,7 +196,8 @@ func (s deletionSet) writeAfterScans(t *testing.T, c etcdClient, key string) {
 	}
 }
 
-// paths return the set's content, also after a restore.
+// paths returns the HTTP paths that read the set's content. Their responses stay the same after a
+// snapshot restore.
 func (s deletionSet) paths() []string {
 	paths := []string{"/v1/etcd/key?key=/" + s.Name + "/scanned"}
 	for _, prefix := range []string{"/quiet/", "/key/", "/key/k", "/tree/", "/reused/", "/recent/"} {

@@ -39,7 +39,8 @@ func createZonedService(t *testing.T, p *proctest.Agent, name string) zonedServi
 	return s
 }
 
-// use checks that an agent in zone a omits the other zone until the preference ends.
+// use checks that an agent in zone a omits the other zone's instance from DNS, and returns it once
+// the zone preference is removed.
 func (s zonedService) use(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	expectPorts(t, p, string(s)+".service.consul.", 85)
@@ -117,7 +118,8 @@ func (w concurrentWrites) use(t *testing.T, ports storePorts) {
 // subtreeImport is the root of an unfinished ZooKeeper import, which has copied the root and one child.
 type subtreeImport string
 
-// importedZxid is the source's zxid. It is above those that a restore gives before the year 2190.
+// importedZxid is the transaction ID (zxid) of the ZooKeeper source of an import. It is higher than
+// any zxid that a snapshot restore assigns before the year 2190.
 const importedZxid = 7_000_000_000_000_000
 
 func beginSubtreeImport(t *testing.T, p *proctest.Agent, name string, zxid int64) subtreeImport {
@@ -134,8 +136,8 @@ func (root subtreeImport) step(t *testing.T, p *proctest.Agent, fields string) {
 	sendChanges(t, p, []recordedChange{{"/v1/zookeeper/import", fmt.Sprintf(`{"Run":"fixture","Root":%q,%s}`, root, fields)}})
 }
 
-// finish checks that the subtree is closed, copies another znode and ends the import. The store's zxid
-// must then exceed that of the source.
+// finish checks that ZooKeeper clients cannot use the subtree during the import, copies another
+// znode, and ends the import. The store's zxid must then exceed the source's zxid.
 func (root subtreeImport) finish(t *testing.T, p *proctest.Agent, ports storePorts, zxid int64) {
 	t.Helper()
 	const noNode, operationTimeout = -101, -7 // the second is the response of 0.4
@@ -192,10 +194,12 @@ func saveSnapshot(t *testing.T, p *proctest.Agent) []byte {
 	return file.Bytes()
 }
 
-// restoredIndex is the lowest index after a restore through the log, which continues at the time in microseconds.
+// restoredIndex is a lower bound for indexes after a snapshot restore through the Raft log. Such a
+// restore advances the index to the current Unix time in microseconds.
 const restoredIndex = 1e15
 
-// restoreThroughLog restores a snapshot file, and writes a key that must have such an index.
+// restoreThroughLog restores a snapshot file through the API. It then writes key, and checks that
+// the key's index is at least restoredIndex.
 func restoreThroughLog(t *testing.T, p *proctest.Agent, file []byte, key string) {
 	t.Helper()
 	if err := p.Client.Snapshot().Restore(nil, bytes.NewReader(file)); err != nil {

@@ -14,10 +14,11 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// inSharedNode makes a server a member of the node that a [sharedService] is on.
+// inSharedNode is the setting that makes a server a member of the shared node "apps", on which a
+// [sharedService] is registered.
 const inSharedNode = `shared_node = "apps"`
 
-// joinSharedNode makes a running server a member.
+// joinSharedNode adds inSharedNode to a running server's configuration, and reloads it.
 func joinSharedNode(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	if err := os.WriteFile(p.File(), []byte(readPage(t, p.File())+inSharedNode), 0o600); err != nil {
@@ -94,7 +95,8 @@ func (s percentService) register(id string) recordedChange {
 		`{"Node":%q,"Address":"10.6.0.1","Service":{"ID":%q,"Service":%[1]q,"Tags":[%[2]q],"Port":80}}`, s, id)}
 }
 
-// expectShare compares the ratio of the weights. Their scale may differ between versions.
+// expectShare waits until the canary has 12.5% of the service's total weight. It compares the
+// ratio, because the scale of the weights may differ between versions.
 func (s percentService) expectShare(t *testing.T, p *proctest.Agent, instances int) {
 	t.Helper()
 	eventually(t, settleLimit, "the canary of "+string(s)+" gets 12.5%", func(context.Context) error {
@@ -120,8 +122,9 @@ func (s percentService) use(t *testing.T, p *proctest.Agent) {
 	s.expectShare(t, p, 3)
 }
 
-// nameClaim is the name of a bridge for all namespaces, and of a service that the namespace "owner" has claimed.
-// That Service has no endpoints, so only the stored claim keeps the name from an older Service in "rival".
+// nameClaim is the name of a Kubernetes bridge for all namespaces, and of a service whose name the
+// namespace "owner" has claimed. The owner's Service has no endpoints, so only the stored claim
+// prevents an older Service in the namespace "rival" from taking the name.
 type nameClaim string
 
 func createNameClaim(t *testing.T, p *proctest.Agent, stub kubernetesStub, name string) nameClaim {
@@ -139,7 +142,8 @@ func createNameClaim(t *testing.T, p *proctest.Agent, stub kubernetesStub, name 
 	return c
 }
 
-// serveNameClaim lists the objects of all namespaces. The JWT names the claim, and says whether the rival exists.
+// serveNameClaim responds to a Kubernetes list request for all namespaces. The request's bearer
+// token holds the name of the [nameClaim], and says whether the rival Service exists.
 func serveNameClaim(w http.ResponseWriter, r *http.Request) {
 	name, stage, _ := strings.Cut(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), ".")
 	var items []string
@@ -171,7 +175,8 @@ func (c nameClaim) expectRefusal(t *testing.T, p *proctest.Agent) {
 	expectPorts(t, p, string(c)+".service.consul.")
 }
 
-// use checks that the rival is still refused after the bridge has read its API server.
+// use checks that the Service in the namespace "rival" still cannot take the name after the bridge
+// has read its API server.
 func (c nameClaim) use(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	kubernetesBridge(c).use(t, p)

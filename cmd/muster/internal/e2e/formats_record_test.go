@@ -30,13 +30,14 @@ import (
 
 var record = flag.String("record", "", "`name=binary` of a released version, whose data TestRecordFormats writes to testdata/formats/name")
 
-// logOnly keeps all changes in the Raft log.
+// logOnly is a setting that prevents Raft snapshots, so that all changes stay in the Raft log.
 const logOnly = "raft_snapshot_threshold = 100000"
 
 // recordedChange is a change that is made before the data is recorded.
 type recordedChange struct{ path, body string }
 
-// TestRecordFormats writes what TestFormats opens, with the binary of a release.
+// TestRecordFormats runs a release's binary to record the data directories and responses that
+// TestFormats checks.
 func TestRecordFormats(t *testing.T) {
 	name, path, ok := strings.Cut(*record, "=")
 	if !ok {
@@ -225,7 +226,8 @@ func awaitStoredSnapshot(t *testing.T, p *proctest.Agent) {
 	})
 }
 
-// changesInSnapshot are enough changes for a snapshot.
+// changesInSnapshot returns the changes that the recorded Raft snapshot contains. There are enough
+// of them to trigger a snapshot.
 func changesInSnapshot() []recordedChange {
 	out := []recordedChange{{"/v1/operator/autopilot/configuration", `{"MaxTrailingLogs":321,"LastContactThreshold":"300ms","ServerStabilizationTime":"3s"}`}}
 	for i := range 12 {
@@ -239,7 +241,8 @@ func changesInSnapshot() []recordedChange {
 	return append(out, recordedChange{"/v1/kv/empty", ""}, recordedChange{"/v1/kv/b/ü", "\x00\xff"}, recordedChange{"/v1/kv/last", "1"}, recordedChange{"/v1/kv/last", "2"}, recordedChange{"/v1/kv/last", "3"})
 }
 
-// changesBehindSnapshot also changes and removes what is in the snapshot.
+// changesBehindSnapshot returns the changes that follow the recorded Raft snapshot in the log. Some
+// of them modify or delete data that is in the snapshot.
 func changesBehindSnapshot() []recordedChange {
 	return []recordedChange{
 		{"/v1/kv/a/0?flags=7", "changed"},
@@ -251,7 +254,8 @@ func changesBehindSnapshot() []recordedChange {
 	}
 }
 
-// changesOfClient are registrations with states that stay: a TTL of a hundred years.
+// changesOfClient returns the registrations and check results of the recorded client agent. The
+// checks have a TTL of a hundred years, so that their statuses do not expire.
 func changesOfClient() []recordedChange {
 	return []recordedChange{
 		{"/v1/agent/service/register", `{"ID":"web/1 a","Name":"web","Port":80,"Address":"10.2.0.1","Tags":["two words"],"EnableTagOverride":true,
@@ -264,7 +268,7 @@ func changesOfClient() []recordedChange {
 	}
 }
 
-// sendChanges makes changes, one after the other.
+// sendChanges sends each change to the agent as a PUT request, in order.
 func sendChanges(t *testing.T, p *proctest.Agent, changes []recordedChange) {
 	t.Helper()
 	for _, c := range changes {
@@ -289,7 +293,7 @@ func sendChange(t *testing.T, p *proctest.Agent, method string, c recordedChange
 	}
 }
 
-// recordAnswers returns what paths answer.
+// recordAnswers reads each HTTP path from the agent, and returns the responses by path.
 func recordAnswers(t *testing.T, p *proctest.Agent, paths ...string) map[string]recordedAnswer {
 	t.Helper()
 	out := map[string]recordedAnswer{}
@@ -311,9 +315,12 @@ func packData(t *testing.T, p *proctest.Agent, file string) string {
 	return strings.TrimSpace(readPage(t, filepath.Join(p.DataDir(), "node-id")))
 }
 
-// packDirectory writes a data directory to a gzipped tar.
-// The lock and the time at which a server was last seen are left out: a server that was
-// away for long does not start. So are the WAN members, whose ports other tests may use.
+// packDirectory writes a data directory to a gzipped tar file. It omits three files:
+//
+//   - the lock file;
+//   - the time at which the server last ran, because a server that was stopped for too long refuses
+//     to start;
+//   - the WAN members, because other tests may use their ports.
 func packDirectory(t *testing.T, s *proctest.Config, file string) {
 	t.Helper()
 	var packed bytes.Buffer

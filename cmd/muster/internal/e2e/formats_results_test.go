@@ -32,7 +32,9 @@ func recordResults(t *testing.T, binary, folder string) {
 	packData(t, p, filepath.Join(folder, "results.tar.gz"))
 }
 
-// openResults changes the tags of one instance. Without the recorded ones, the agent would keep those of the catalog.
+// openResults starts the recorded agent with different configured tags for one instance, and checks
+// that the new tags apply. The agent detects the edit by comparing with the tags that it saved.
+// Without those, it would keep the tags in the catalog.
 func openResults(t *testing.T, folder string) {
 	settings := unpackedSettings(t, filepath.Join(folder, "results.tar.gz"), recordedServer, true)
 	p := startServer(t, settings, configuredRoles("standby", "exec sleep 300"))

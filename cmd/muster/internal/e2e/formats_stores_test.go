@@ -95,7 +95,8 @@ func (c etcdClient) change(t *testing.T, key, value string, lease int64) int64 {
 	return response.GetHeader().Revision
 }
 
-// createEtcdSet creates an etcdSet, and compacts the store up to a revision that precedes it.
+// createEtcdSet creates an etcdSet, and compacts the store up to the revision compact, which must
+// precede the set.
 func createEtcdSet(t *testing.T, p *proctest.Agent, ports storePorts, name string, compact int64) etcdSet {
 	t.Helper()
 	c := dialEtcd(t, ports)
@@ -135,7 +136,8 @@ func etcdVersions(t *testing.T, p *proctest.Agent) int {
 
 func (s etcdSet) key() string { return "/" + s.Name + "/key" }
 
-// paths return the set's content, also after a restore.
+// paths returns the HTTP paths that read the set's content. Their responses stay the same after a
+// snapshot restore.
 func (s etcdSet) paths() []string {
 	return []string{"/v1/etcd/key?key=" + s.key(), "/v1/etcd/key?key=/" + s.Name + "/services/" + s.Name + "-grpc/1", "/v1/health/service/" + s.Name + "-grpc"}
 }
@@ -239,7 +241,8 @@ func createZnodeSet(t *testing.T, p *proctest.Agent, ports storePorts, name stri
 	return znodeSet{Name: name, Session: conn.Session}
 }
 
-// paths return the set's content, also after a restore.
+// paths returns the HTTP paths that read the set's content. Their responses stay the same after a
+// snapshot restore.
 func (s znodeSet) paths() []string {
 	paths := []string{"/v1/health/service/" + s.Name + "-curator", "/v1/zookeeper/children?path=/" + s.Name + "/queue"}
 	for _, node := range []string{"", "/private", "/queue", "/queue/item-0000000000", "/container", "/ttl"} {
@@ -280,7 +283,8 @@ func (s znodeSet) use(t *testing.T, p *proctest.Agent, ports storePorts, restore
 	expectPorts(t, p, service)
 }
 
-// login returns a request that selects a token for the set's znodes. A management token would bypass their ACLs.
+// login returns a ZooKeeper request that authenticates with a new token for the set's znodes. A
+// management token would not do, because it bypasses the znodes' ACLs.
 func (s znodeSet) login(t *testing.T, p *proctest.Agent) zktest.Request {
 	t.Helper()
 	policy, _, err := p.Client.ACL().PolicyCreate(&api.ACLPolicy{Name: s.Name + "-znodes", Rules: `znode_prefix "/` + s.Name + `" { policy = "write" }`}, nil)
@@ -317,7 +321,8 @@ func (s znodeSet) closeSession(t *testing.T, ports storePorts, restored bool) {
 // longestLockDelay is the limit on a session's lock delay.
 const longestLockDelay = time.Minute
 
-// lockDelay is a key whose session was destroyed.
+// lockDelay is a key that cannot be locked for a while, because the session that held it was
+// destroyed.
 type lockDelay struct {
 	Key   string    `json:"key"`
 	Until time.Time `json:"until"` // the delay ends shortly after
@@ -377,7 +382,7 @@ func (d lockDelay) use(t *testing.T, p *proctest.Agent) (locked bool) {
 	return locked
 }
 
-// awaitEnd is use until it locks the key.
+// awaitEnd calls use repeatedly until the delay has ended and the key can be locked.
 func (d lockDelay) awaitEnd(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	eventually(t, settleLimit, "the lock delay of "+d.Key+" ends", func(context.Context) error {

@@ -25,12 +25,12 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// sharedFolder is where data of released versions stands outside of the repository.
-// It is read before TestMain takes such settings away.
+// sharedFolder is a directory outside the repository that holds data of released versions. The
+// variable is read before TestMain clears such environment variables.
 var sharedFolder = os.Getenv("MUSTER_SHARED")
 
-// recorded is what a released version answered from the data that it wrote: see the
-// README in testdata/formats.
+// recorded holds the responses that a released version gave for the data that it wrote. See
+// testdata/formats/README.md.
 type recorded struct {
 	Server  map[string]recordedAnswer `json:"server"`
 	Client  map[string]recordedAnswer `json:"client"`
@@ -421,7 +421,9 @@ func openRestored(t *testing.T, folder string, want recorded) {
 // briefLockDelay is the length of a recorded lock delay whose end a test can wait for.
 const briefLockDelay = 2 * time.Second
 
-// unpackedSettings are those of an agent with a copy of recorded data, whose host has not rebooted since.
+// unpackedSettings returns the configuration of an agent whose data directory is unpacked from the
+// file packed. It replaces the recorded boot ID with the current one, so that the agent does not
+// detect a reboot.
 func unpackedSettings(t *testing.T, packed, name string, server bool) *proctest.Config {
 	t.Helper()
 	s := recordedSettings(t, name, server)
@@ -432,7 +434,7 @@ func unpackedSettings(t *testing.T, packed, name string, server bool) *proctest.
 	return s
 }
 
-// recordedSettings are those of the agents whose data is recorded.
+// recordedSettings returns the configuration for an agent whose data is recorded.
 func recordedSettings(t *testing.T, name string, server bool) *proctest.Config {
 	t.Helper()
 	s := proctest.NewConfig(t, "")
@@ -458,8 +460,9 @@ raft_trailing_logs = 5
 	return s
 }
 
-// expectAnswers waits until all recorded answers are given, with no lower index, by an agent
-// of a node ID if there is one to compare. Adjusted is what counts of a body; nil is all.
+// expectAnswers waits until the agent gives each response in want, with at least the recorded
+// index. If id is not empty, the agent must have that node ID. If adjusted is not nil, it selects
+// the part of each body to compare.
 func expectAnswers(t *testing.T, p *proctest.Agent, want map[string]recordedAnswer, id string, adjusted func(path string, body any) any) {
 	t.Helper()
 	if len(want) == 0 {
@@ -502,7 +505,8 @@ func expectAnswers(t *testing.T, p *proctest.Agent, want map[string]recordedAnsw
 	}
 }
 
-// clearNewOutput removes the output of the HTTP and TCP checks that had not run yet in a recording. They run at the start.
+// clearNewOutput clears, in checks, the output of each HTTP or TCP check that has no output in
+// recorded. Such a check had not run at the time of the recording, but runs when the agent starts.
 func clearNewOutput(checks, recorded any) {
 	now, _ := checks.(map[string]any)
 	before, _ := recorded.(map[string]any)
@@ -514,7 +518,7 @@ func clearNewOutput(checks, recorded any) {
 	}
 }
 
-// getAnswer reads a path of the agent.
+// getAnswer sends a GET request for path to the agent, and returns the response.
 func getAnswer(ctx context.Context, p *proctest.Agent, path string) (recordedAnswer, error) {
 	var a recordedAnswer
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.Address()+path, nil)
@@ -541,7 +545,8 @@ func getAnswer(ctx context.Context, p *proctest.Agent, path string) (recordedAns
 	return a, json.Unmarshal(text, &a.Body)
 }
 
-// withoutOwn leaves out of a list what stands on the node that restored it.
+// withoutOwn removes the rows of the given node from a JSON list. Callers pass the node of the
+// server that restored the snapshot, which adds rows for itself.
 func withoutOwn(body any, node string) any {
 	list, ok := body.([]any)
 	if !ok {

@@ -174,7 +174,8 @@ func (f *frameworks) rollBackCanary(t *testing.T) {
 	f.must(t, "services deregister -id=canary")
 }
 
-// deploy starts instances that run until owner ends.
+// deploy replaces the instances of web with the rolling deployment script. The new instances run
+// until the test owner ends.
 func (f *frameworks) deploy(t, owner *testing.T) {
 	replaced := 0
 	output, err := tryWithHosts(t, f.agent, `MUSTER_HTTP_TOKEN=root "$SCRIPTS/rolling-deploy.sh" -idle=10s -grace=2s web host`, func(request []string) {
@@ -190,7 +191,8 @@ func (f *frameworks) deploy(t, owner *testing.T) {
 	}
 }
 
-// The instance keeps running, so only Muster can make the calls fail.
+// removeLastInstance checks that grpc-java stops calling a service whose only instance is
+// deregistered. The instance keeps running, so only an update from Muster can make the calls fail.
 func (f *frameworks) removeLastInstance(t *testing.T) {
 	url, only := f.callers["grpc-java"]+"/solo", &api.AgentServiceRegistration{Name: "solo", Port: newDualInstance(t, "only").port}
 	f.register(t, only)
@@ -206,7 +208,8 @@ func (f *frameworks) removeLastInstance(t *testing.T) {
 	awaitText(t, settleLimit, url, "only")
 }
 
-// Envoy rejects priorities in its local cluster.
+// rejectService tests an xDS update that Envoy rejects. It enables zone preference for Envoy's
+// local cluster, in which Envoy does not accept priorities.
 func (f *frameworks) rejectService(t *testing.T) {
 	for _, zone := range []string{"a", "b"} {
 		f.register(t, &api.AgentServiceRegistration{
@@ -244,7 +247,8 @@ func (f *frameworks) rejectRegistration(t *testing.T) {
 	}
 }
 
-// loseServers starts servers that run until owner ends.
+// loseServers checks that the programs keep working during an outage of the servers. The restarted
+// servers run until the test owner ends.
 func (f *frameworks) loseServers(t, owner *testing.T) {
 	// Each phase spans three lifetimes of Spring's cache, and as many runs of its health check.
 	serve := func() {

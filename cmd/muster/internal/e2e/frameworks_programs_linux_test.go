@@ -20,7 +20,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// installed returns a path below the directory of .ci/install.
+// installed returns the full name of path in the directory into which .ci/install puts programs. It
+// fails the test if the file is missing.
 func installed(t *testing.T, path string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
@@ -33,8 +34,9 @@ func installed(t *testing.T, path string) string {
 	return path
 }
 
-// startJava compiles a program of testdata/frameworks, and runs it with the libraries of an installed one. The JVM gets
-// its own resolv.conf and hosts file, so that it asks no name server of the machine.
+// startJava compiles a program in testdata/frameworks, and runs it with the libraries of an
+// installed framework. The JVM gets its own resolv.conf and hosts file, so that it does not query
+// the machine's name servers.
 func startJava(t *testing.T, libraries, class string, env []string, arguments ...string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -58,8 +60,9 @@ func startJava(t *testing.T, libraries, class string, env []string, arguments ..
 	proctest.Start(t, command)
 }
 
-// startSpring runs an application with the sample configuration, and returns its URL. The health indicators are enabled as
-// they are by default, which the agent's fallback must make harmless.
+// startSpring runs a Spring application with the sample configuration, and returns its URL.
+// Spring's health indicators are enabled, as they are by default. The agent's fallback responses
+// must keep them from failing during an outage.
 func startSpring(t *testing.T, libraries string, agent *proctest.Agent, settings ...string) string {
 	sample, err := filepath.Abs(sourceTop + "/configs/application.yml")
 	if err != nil {

@@ -36,8 +36,8 @@ const (
 	probeRequests, probeTolerance = 100, 0.3
 )
 
-// HAProxy with the sample configuration shares requests out by the weights that
-// Muster tells, and follows what changes, without losing a request.
+// With the sample configuration, HAProxy distributes requests according to the weights that Muster
+// reports, and picks up changes without failing a request.
 func TestE2EHAProxy(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -112,7 +112,7 @@ func newInstance(t *testing.T, name string) *instance {
 	return i
 }
 
-// register tells the agent of the instance, or of its new weight.
+// register registers the instance with the agent, or updates its weight.
 func (i *instance) register(t *testing.T, agent *proctest.Agent, weight int) {
 	t.Helper()
 	err := agent.Client.Agent().ServiceRegister(&api.AgentServiceRegistration{
@@ -128,7 +128,7 @@ func (i *instance) register(t *testing.T, agent *proctest.Agent, weight int) {
 	}
 }
 
-// weights are those of instances, by name.
+// weights maps instance names to their weights.
 type weights map[string]int
 
 // haproxy is a running HAProxy.
@@ -137,8 +137,8 @@ type haproxy struct {
 	client  *http.Client
 }
 
-// startHAProxy runs the sample configuration on ports of this test. The process
-// is killed, by its number, when the test ends.
+// startHAProxy runs HAProxy with the sample configuration, adapted to this test's ports. The
+// process is killed when the test ends.
 func startHAProxy(t *testing.T, program string, dnsPort int) *haproxy {
 	t.Helper()
 	sample, err := os.ReadFile(sourceTop + "/configs/haproxy.cfg")
@@ -161,7 +161,7 @@ func replaceOnce(t *testing.T, text, old, replacement string) string {
 	return strings.Replace(text, old, replacement, 1)
 }
 
-// reaches waits until requests are shared out by weights.
+// reaches waits until HAProxy distributes requests according to the weights in want.
 func (p *haproxy) reaches(t *testing.T, want weights) {
 	t.Helper()
 	eventually(t, settleLimit, "HAProxy knows every instance", func(context.Context) error {
@@ -170,8 +170,8 @@ func (p *haproxy) reaches(t *testing.T, want weights) {
 	})
 }
 
-// follows makes a change and waits until requests are shared out as it says. No
-// request may fail meanwhile.
+// follows calls change, and waits until HAProxy distributes requests according to want. No request
+// may fail meanwhile.
 func (p *haproxy) follows(t *testing.T, what string, want weights, change func()) {
 	t.Helper()
 	change()
@@ -186,8 +186,8 @@ func (p *haproxy) follows(t *testing.T, what string, want weights, change func()
 	t.Logf("HAProxy followed %s within %s (the goal is %s)", what, time.Since(start).Round(10*time.Millisecond), followLimit)
 }
 
-// keeps sends requests for as long as HAProxy may take to notice something, and
-// sees that nothing changes.
+// keeps checks that the distribution of requests still matches want throughout followLimit, the
+// time that HAProxy may need to notice a change.
 func (p *haproxy) keeps(t *testing.T, want weights) {
 	t.Helper()
 	for start := time.Now(); time.Since(start) < followLimit; {
@@ -200,7 +200,8 @@ func (p *haproxy) keeps(t *testing.T, want weights) {
 	}
 }
 
-// check takes a full sample if a slow probe is close to the weights.
+// check compares the distribution of requests with want. It first sends a small, slow sample, and
+// takes a full sample only if the small one is close to the weights.
 func (p *haproxy) check(ctx context.Context, want weights) (failed bool, err error) {
 	if failed, err := p.sample(ctx, want, probeRequests, requestInterval, probeTolerance); err != nil {
 		return failed, err
@@ -208,8 +209,8 @@ func (p *haproxy) check(ctx context.Context, want weights) (failed bool, err err
 	return p.sample(ctx, want, sampleRequests, 0, shareTolerance)
 }
 
-// sample sends requests and compares who answered with the weights. It says
-// whether one failed.
+// sample sends requests, and returns an error if the instances' shares of the responses differ from
+// want by more than tolerance. failed reports whether a request failed.
 func (p *haproxy) sample(ctx context.Context, want weights, requests int, pause time.Duration, tolerance float64) (failed bool, err error) {
 	answered := map[string]int{}
 	for range requests {

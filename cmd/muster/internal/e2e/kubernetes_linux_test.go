@@ -149,7 +149,8 @@ func (k *kubeCluster) apply(t *testing.T, file string) {
 	}
 }
 
-// credentials returns the contents of the bridge's Secret, once its role is in effect.
+// credentials waits until the bridge's RBAC role is in effect, and returns the token and CA
+// certificate from the bridge's Secret.
 func (k *kubeCluster) credentials(t *testing.T) (jwt, ca string) {
 	t.Helper()
 	var secret struct{ Data map[string][]byte }

@@ -25,7 +25,8 @@ var failedLeaders = flag.Int("leaders", 0, "how many leaders TestWritesDuringLea
 
 var errWrittenTwice = errors.New("the key already existed")
 
-// creator creates a key, and fails if that is executed twice. None of the clients retries.
+// creator creates a key through one client library. It returns an error if the cluster executes the
+// write twice. None of the clients retries a write itself.
 type creator func(key string) error
 
 func TestWritesDuringLeaderFailures(t *testing.T) {

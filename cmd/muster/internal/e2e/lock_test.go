@@ -18,7 +18,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// lockTour is an agent at which commands run under locks.
+// lockTour is an agent against which a test runs "muster lock".
 type lockTour struct {
 	*proctest.Agent
 	t *testing.T
@@ -36,12 +36,13 @@ func newLockTour(t *testing.T) *lockTour {
 	return &lockTour{p, t}
 }
 
-// lock runs "muster lock" in a process of its own, so that its command has an output.
+// lock runs "muster lock" in a separate process, so that the output of its child command can be
+// captured.
 func (l *lockTour) lock(args ...string) clitest.Result {
 	return runMuster(l.t, append([]string{"lock", "-http-addr=" + l.Address()}, args...)...)
 }
 
-// holder waits until somebody holds a key, and returns the session.
+// holder waits until a session holds the lock on key, and returns the session's ID.
 func (l *lockTour) holder(key string) string {
 	l.t.Helper()
 	var session string
@@ -97,8 +98,9 @@ func TestE2ELock(t *testing.T) {
 	}
 }
 
-// TestE2ELockIsLost has a command end when its session does, while another waits, and when the
-// agent is away.
+// TestE2ELockIsLost checks that "muster lock" stops its command when the lock is lost: when its
+// session is destroyed, when a snapshot restore replaces its fencing token, and when the agent is
+// killed.
 func TestE2ELockIsLost(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -154,7 +156,8 @@ func TestE2ELockIsLost(t *testing.T) {
 	}
 }
 
-// TestE2ELockIsInterrupted asks one who holds a lock to end, and one who waits for it.
+// TestE2ELockIsInterrupted interrupts a "muster lock" process that holds the lock, and one that
+// waits for it.
 func TestE2ELockIsInterrupted(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -186,7 +189,8 @@ func TestE2ELockIsInterrupted(t *testing.T) {
 	end(holds, exitChildFailed, "Holding the lock")
 }
 
-// TestE2ELockForOthers asks for a lock that others use for another number of holders.
+// "muster lock" reports an error if the lock is already in use with a different number of holders
+// (-n).
 func TestE2ELockForOthers(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -198,7 +202,8 @@ func TestE2ELockForOthers(t *testing.T) {
 	}
 }
 
-// TestE2ELeaderScript has two run for an election by the sample script, and the first resign.
+// TestE2ELeaderScript runs two candidates with the sample leader election script, and makes the
+// first one resign.
 func TestE2ELeaderScript(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -28,7 +28,7 @@ const (
 	handOvers = 200
 )
 
-// spentBy is the processor time of another process, to the nanosecond.
+// spentBy returns the CPU time that the process pid has used, with nanosecond resolution.
 func spentBy(tb testing.TB, pid int) time.Duration {
 	tb.Helper()
 	const ofProcess = 2 // CPUCLOCK_SCHED, see clock_getcpuclockid(3)
@@ -39,7 +39,7 @@ func spentBy(tb testing.TB, pid int) time.Duration {
 	return time.Duration(at.Nano())
 }
 
-// line is one connection that stays open.
+// line is a persistent HTTP connection.
 type line struct {
 	net.Conn
 	in *bufio.Reader
@@ -84,7 +84,7 @@ func (l *line) ask(tb testing.TB, method, target, body string) (header http.Head
 	return l.receive(tb)
 }
 
-// notifier is a server that tells clients who wait of a change.
+// notifier is a server under test, Muster or etcd, that notifies waiting clients of a change.
 type notifier struct {
 	pid     int
 	address string
@@ -93,8 +93,8 @@ type notifier struct {
 	wait func(tb testing.TB, by *line) string
 }
 
-// wake has all readers wait, changes what they wait for, and returns the processor time of
-// the server from the change until all have the answer.
+// wake starts a blocking query on each connection in all, and then changes the watched value. It
+// returns the server's CPU time from the change until all clients have their response.
 func (n *notifier) wake(b *testing.B, writer *line, all []*line, value string) time.Duration {
 	b.Helper()
 	target := n.wait(b, writer)
@@ -112,7 +112,8 @@ func (n *notifier) wake(b *testing.B, writer *line, all []*line, value string) t
 	return spentBy(b, n.pid) - before
 }
 
-// rest waits until the server has nothing to do: all who asked wait then.
+// rest waits until the server uses almost no CPU time, which shows that all queries sent to it are
+// blocked.
 func (n *notifier) rest(b *testing.B) {
 	b.Helper()
 	const look, little = 200 * time.Millisecond, 10 * time.Millisecond
@@ -129,7 +130,8 @@ func (n *notifier) rest(b *testing.B) {
 	})
 }
 
-// musterNotifies is an agent whose readers wait for one service.
+// musterNotifies starts a Muster server, and returns a notifier whose clients all watch one
+// service.
 func musterNotifies(b *testing.B) *notifier {
 	p := startServer(b, proctest.NewConfig(b, fmt.Sprintf("limits { http_max_conns_per_client = %d }", readers+10)))
 	return &notifier{
@@ -144,8 +146,8 @@ func musterNotifies(b *testing.B) *notifier {
 	}
 }
 
-// etcdNotifies is etcd, by that interface of it which is most like ours; nil if it is not
-// there.
+// etcdNotifies starts etcd, and returns a notifier that uses the etcd API that is closest to
+// Muster's blocking queries. It returns nil if etcd is not installed.
 func etcdNotifies(b *testing.B) *notifier {
 	path, err := exec.LookPath("etcd")
 	if err != nil {
@@ -173,8 +175,8 @@ func etcdNotifies(b *testing.B) *notifier {
 	}
 }
 
-// BenchmarkWake has 1,000 clients wait for one change, and says what telling each of them takes
-// of the server's processor time: Muster's, and that of etcd beside it.
+// BenchmarkWake makes 1,000 clients wait for one change, and reports the server's CPU time per
+// notified client, for Muster and for etcd.
 func BenchmarkWake(b *testing.B) {
 	took := map[string][]time.Duration{}
 	servers := map[string]*notifier{"cpu-ns/reader": musterNotifies(b), "etcd-cpu-ns/reader": etcdNotifies(b)}
@@ -203,9 +205,9 @@ func BenchmarkWake(b *testing.B) {
 	}
 }
 
-// BenchmarkHandOver passes a lock to and fro between two clients, each of which waits for the
-// other to release it, and compares that with what one write takes that the server answers when
-// it is on disk.
+// BenchmarkHandOver passes a lock back and forth between two clients, each of which waits for the
+// other to release it. It compares the time of a handover with that of a single write, which the
+// server acknowledges once it is on disk.
 func BenchmarkHandOver(b *testing.B) {
 	p := startServer(b, proctest.NewConfig(b, ""))
 	var clients [2]*line

@@ -35,8 +35,8 @@ func binary(t testing.TB) string {
 	return proctest.Binary(t)
 }
 
-// The binary answers to another name by a link, because tools look for it under
-// that one.
+// The binary also works through a symbolic link named "consul", because some tools look for it
+// under that name.
 func TestBinaryByAnotherName(t *testing.T) {
 	link := filepath.Join(t.TempDir(), "consul")
 	if err := os.Symlink(binary(t), link); err != nil {
@@ -54,7 +54,8 @@ func TestBinaryByAnotherName(t *testing.T) {
 	}
 }
 
-// buildWith builds muster with some of its files replaced by other text.
+// buildWith builds muster with some source files replaced, and returns the path of the binary.
+// replaced maps each file's path to its new content.
 func buildWith(t testing.TB, replaced map[string]string) string {
 	t.Helper()
 	folder := t.TempDir()

@@ -27,7 +27,7 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// protocolServer is a capped server with all its ports open.
+// protocolServer is a server with a memory limit that serves HTTP, etcd and ZooKeeper clients.
 type protocolServer struct {
 	*proctest.Agent
 	t               *testing.T
@@ -107,7 +107,8 @@ func randomBytes(n int) []byte {
 
 func errorOf[T any](_ T, err error) error { return err }
 
-// testAllProtocols loads three capped servers through all protocols at once, and then fills them.
+// testAllProtocols sends load through all protocols at once to three servers with a memory limit,
+// and then fills them with data.
 func testAllProtocols(t *testing.T) {
 	servers, ctx := startProtocolServers(t, 3), t.Context()
 	first := servers[0]
@@ -266,8 +267,9 @@ func (s *protocolServer) overload(load *sync.WaitGroup) {
 	})
 }
 
-// keepAlive renews a lease and two kinds of session at each server, and times DNS queries. The function that
-// it returns stops that, and fails the test if any of them has ended.
+// keepAlive renews an etcd lease, a Consul session and a ZooKeeper session at each server, and
+// measures the latency of DNS queries. The returned function stops the renewals, and fails the test
+// if a lease or session has expired.
 func keepAlive(t *testing.T, servers []*protocolServer) (verify func()) {
 	ctx, stop := context.WithCancel(t.Context())
 	var tasks sync.WaitGroup

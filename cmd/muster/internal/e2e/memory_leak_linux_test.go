@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// A client that leaks more connections than its address may have neither exhausts the memory of a small agent, nor stops its checks.
+// A client leaks more connections than the limit per address allows. An agent with little memory
+// must neither run out of memory nor stop running its checks.
 func TestMemoryLimitLeakedConnections(t *testing.T) {
 	if !*memoryTest {
 		t.Skip("enable with -memory")

@@ -12,8 +12,9 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// TestMemoryLimitWithNewNames replaces a service under ever-new names, which clients look up once. The
-// results add up to more than the agents' limit.
+// TestMemoryLimitWithNewNames repeatedly registers a service under a new name, and looks each name
+// up once. The results add up to more than the agents' memory limit, so the agents must not keep
+// them all.
 func TestMemoryLimitWithNewNames(t *testing.T) {
 	if !*memoryTest {
 		t.Skip("enable with -memory")

@@ -70,7 +70,7 @@ func documentedRoutes(t *testing.T) []documentedRoute {
 	return routes
 }
 
-// requestSize is just below the limit of bodies and of headers.
+// requestSize is just below the agent's size limit for request bodies and for headers.
 const requestSize = 1<<20 - 8<<10
 
 // numbered joins n copies of format, in which # stands for the number of the copy.
@@ -150,7 +150,8 @@ func varyJSON(value any, path string, size int, report func(kind, text string)) 
 	}
 }
 
-// specialRequests are expensive because of what their contents mean.
+// specialRequests returns requests for the route that are expensive because of their meaning, such
+// as a complex regular expression, and not just because of their size.
 func (r documentedRoute) specialRequests() map[string]apiRequest {
 	body := func(format string, args ...any) apiRequest { return r.example.withBody(fmt.Sprintf(format, args...)) }
 	tags := numbered(`"#`+strings.Repeat("t", 200)+`"`, ",", 4096)

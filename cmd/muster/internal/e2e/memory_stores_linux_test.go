@@ -115,8 +115,9 @@ func (s *protocolServer) stallBackup() {
 	}
 }
 
-// testStoresInTurn fills three capped servers through each store, during a rollout and beside stalled backups of
-// the previous data.
+// testStoresInTurn fills each store in turn on three servers with a memory limit. Meanwhile, a
+// service's instances are being replaced, and stalled snapshot downloads keep the previous data in
+// memory.
 func testStoresInTurn(t *testing.T) {
 	servers := startProtocolServers(t, 3)
 	first, r := servers[0], &rollout{servers: servers}

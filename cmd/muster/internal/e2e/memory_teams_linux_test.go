@@ -78,7 +78,8 @@ limits { memory_bytes = %d request_limits { mode = "enforcing" read_rate = 100 w
 	}
 }
 
-// team is a token with its own prefix, and the work that uses it.
+// team is a simulated tenant: an ACL token for the team's own name prefix, and the requests that
+// use the token.
 type team struct {
 	t        *testing.T
 	servers  []*proctest.Agent
@@ -172,7 +173,8 @@ func (m *team) watchMemory() {
 	}
 }
 
-// deploy registers an instance with a TTL check and an HTTP check. retire takes it out of DNS in one of three ways.
+// deploy registers an instance with a TTL check and an HTTP check. The returned function retire
+// takes the instance out of DNS in one of three ways.
 func (m *team) deploy(n int) (port int, retire func(successor int)) {
 	target := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	m.t.Cleanup(target.Close)
@@ -239,8 +241,9 @@ func (m *team) holdEtcdWatches(port int) {
 	}
 }
 
-// holdConnections opens more idle connections than each server allows, and then keeps adding blocking queries.
-// A server at its limit closes either the new connection or, if one has been idle for a second, that one.
+// holdConnections opens more idle connections than each server allows, and then keeps adding
+// blocking queries. A server at its limit closes a connection that has been idle for a second, or
+// the new connection if there is none.
 func (m *team) holdConnections() {
 	for _, s := range m.servers {
 		var closed atomic.Bool

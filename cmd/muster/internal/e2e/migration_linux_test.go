@@ -56,13 +56,14 @@ func expectExit(t testing.TB, p *proctest.Process, code int, text string) {
 	}
 }
 
-// migrationSide is one of the two clusters.
+// migrationSide is one of the two clusters in a migration: the source or the target.
 type migrationSide struct {
 	program, key string
 	servers      []*migrationHost
 }
 
-// migrationHost keeps its ports, certificate and data directory when it changes sides.
+// migrationHost is a host that runs an agent. It keeps its ports, certificate and data directory
+// when it moves to the other cluster.
 type migrationHost struct {
 	*api.Client
 	name, dir, https, dns, gossip, config string
@@ -119,7 +120,7 @@ func (h *migrationHost) resolve(context.Context) (map[string]int, error) {
 	return nodes, nil
 }
 
-// migrationScene is a migration with clients on both sides.
+// migrationScene is a migration test's two clusters, with the hosts and clients that use them.
 type migrationScene struct {
 	*testing.T
 	consul, muster *migrationSide
@@ -177,7 +178,8 @@ func (s *migrationScene) until(what string, check func() error) {
 	agenttest.Eventually(s.T, what, check)
 }
 
-// register gives the instance of a host a new port, which tells current DNS answers from older ones.
+// register registers a host's instance with a new port, so that the test can distinguish current
+// DNS answers from older ones.
 func (s *migrationScene) register(h *migrationHost) {
 	h.port++
 	web := &api.AgentServiceRegistration{Name: "web", Port: h.port, Check: &api.AgentServiceCheck{TTL: "1h", Status: api.HealthPassing}}
@@ -222,7 +224,8 @@ func (s *migrationScene) awaitCount(what string, count *atomic.Int32) {
 	})
 }
 
-// observe fails the test if list, a request to the agent at, omits a host that is not moving.
+// observe calls list repeatedly, and fails the test if a result omits a host that is not moving
+// between the clusters. list must query the agent on the host at.
 func (s *migrationScene) observe(at *migrationHost, list func(context.Context) (map[string]int, error)) *atomic.Int32 {
 	count, _ := s.repeat(func(ctx context.Context) bool {
 		steady := map[*migrationHost]int32{at: at.moves.Load()}
@@ -299,7 +302,8 @@ func (s *migrationScene) awaitDNS() {
 	}
 }
 
-// move restarts a host on a side, and waits until that side has the original and the other a copy.
+// move restarts a host's agent in the cluster to. It waits until that cluster has the host's own
+// registration, and the other cluster has a copy of it.
 func (s *migrationScene) move(h *migrationHost, to *migrationSide, signal os.Signal) {
 	began := time.Now()
 	h.moves.Add(1)

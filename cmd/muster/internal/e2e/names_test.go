@@ -15,19 +15,20 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/commands"
 )
 
-// oddNames are what an empty variable, a URL or an escaped text leaves in a name.
-// Each stands beside those that a path without its slashes, dots or escapes would
-// mean.
+// oddNames are names with slashes, dots and escapes, such as an empty shell variable, a URL or
+// escaped text can produce. The list also has the names that they would become if a path were
+// cleaned or unescaped, so that a test notices any confusion.
 var oddNames = []string{
 	"a", "/a", "//a", "a/", "a//", "a/b", "a//b", "a/./b", "a/../b", "b", ".", "./", "..", "../a", "/", "a/..",
 	"a%2Fb", "a%252Fb", "%2e%2e", "%2e%2e/a", "a+b", "a b", "a%20b", "a?b", "a#b", "a&b=c;d", "http://x/api", "café",
 }
 
-// manyCommands lets commands that run in one process leave their connections open.
+// manyCommands raises the connection limit, because commands that run in the test's process leave
+// their connections open.
 const manyCommands = "limits { http_max_conns_per_client = 900 }"
 
-// Every key is the one that the command line says: written, read, exported,
-// imported and deleted beside its neighbours.
+// The kv commands use each key exactly as it is given on the command line. Writing, reading,
+// exporting, importing or deleting a key does not affect keys with similar names.
 func TestE2EKeysAreLiteral(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -100,7 +101,8 @@ func TestE2EKeysAreLiteral(t *testing.T) {
 	}
 }
 
-// Instances, nodes and services are those that the command line says.
+// Commands use the names of instances, nodes and services exactly as they are given on the command
+// line.
 func TestE2EServicesAreLiteral(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -74,8 +74,10 @@ type abandonTrial struct {
 	timeouts  []atomic.Int64      // by write path
 }
 
-// partitionKinds take turns. An early write is sent to the leader, whereas a late one waits for a ping or an
-// election. Late etcd writes would only queue behind early ones, so one kind has none of those.
+// partitionKinds are the kinds of partition that the test uses in rotation. leader says whether the
+// isolated server is the leader, and early whether clients write right after the partition begins.
+// A server sends an early write to the leader, whereas a late write waits for a ping or an
+// election. One kind has no early writes, because late etcd writes would only queue behind them.
 var partitionKinds = []struct{ leader, early bool }{{false, false}, {true, true}, {false, true}}
 
 func TestNetnsAbandonedWrites(t *testing.T) {
@@ -161,7 +163,8 @@ func (x *abandonTrial) partition(round, isolated int, early bool) {
 	}
 }
 
-// abandon writes at an isolated server and disconnects. It reports whether the server still held the write then.
+// abandon sends a write to an isolated server, and disconnects after a timeout. It reports whether
+// the write was still pending at that time.
 func (x *abandonTrial) abandon(client keyClient, key string) bool {
 	defer client.close()
 	began := time.Now()
@@ -192,7 +195,8 @@ func (x *abandonTrial) acknowledged(path writePath, server int, key, value strin
 	}
 }
 
-// countOverwritten returns how many keys of a write path lack their newer value.
+// countOverwritten returns how many keys of a write path do not have the value that was
+// acknowledged after the abandoned write.
 func (x *abandonTrial) countOverwritten(path writePath) (overwritten int) {
 	for round := range *partitions {
 		for n := range clientsPerPath {
@@ -215,7 +219,8 @@ func (x *abandonTrial) countOverwritten(path writePath) (overwritten int) {
 	return overwritten
 }
 
-// dialHTTPKey returns clients that send the abandoned value with a method.
+// dialHTTPKey returns a function that creates HTTP clients. Each client sends the write that it
+// abandons with the HTTP method abandoned.
 func dialHTTPKey(abandoned string) func(context.Context, string, string) (keyClient, error) {
 	return func(_ context.Context, address, key string) (keyClient, error) {
 		transport := new(http.Transport)
@@ -274,7 +279,8 @@ func dialEtcdKey(_ context.Context, address, key string) (keyClient, error) {
 	return client, err
 }
 
-// dialElection returns the only candidate of an election. Each of its campaigns replaces its value.
+// dialElection returns a client that is the only candidate in an etcd election. Its writes are
+// campaigns, each of which replaces the candidate's value.
 func dialElection(ctx context.Context, address, name string) (keyClient, error) {
 	client, conn, err := dialEtcdPrefix(address, name)
 	if err != nil {

@@ -65,7 +65,8 @@ func (x *netnsCluster) setAddress(a *proctest.Agent, address netip.Addr) {
 	a.HCL = fmt.Sprintf("bind_addr = %q\naddresses { http = \"unix://%s/http\" }\n", address, a.Dir)
 }
 
-// relay passes the TCP connections to an address on to a listener in another namespace.
+// relay listens at address, and forwards each TCP connection to a connection from dial, which leads
+// into another network namespace.
 func relay(t *testing.T, address string, dial func() (net.Conn, error)) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
@@ -199,7 +200,8 @@ func TestNetnsThreeServers(t *testing.T) {
 	x.finish()
 }
 
-// A minority of five is cut off; see TestChaosFiveServers.
+// TestNetnsFiveServers partitions a minority of five servers from the others. See also
+// TestChaosFiveServers.
 func TestNetnsFiveServers(t *testing.T) {
 	t.Parallel()
 	x := startNetnsTrial(t, 5, 1)

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// nginx with the configuration of the manual reaches an instance for as long as it is well.
+// With the manual's configuration, nginx sends requests to an instance only while the instance is
+// healthy.
 func TestE2ENginx(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// The commands that operate an agent, in an order in which each shows what those
-// before it did.
+// TestE2EOperate runs the commands that operate an agent, in an order in which each command's
+// output shows the effect of earlier ones.
 func TestE2EOperate(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -57,7 +57,8 @@ func TestE2EOperate(t *testing.T) {
 	muster(t, p, "reload").Check(t, clitest.Want{Err: "nonsense", Code: 1})
 }
 
-// monitor shows what is logged until it is interrupted, or the agent leaves.
+// "muster monitor" prints the agent's log until the command is interrupted or the agent leaves the
+// cluster.
 func TestE2EMonitorAndLeave(t *testing.T) {
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, ""))
@@ -74,8 +75,8 @@ func TestE2EMonitorAndLeave(t *testing.T) {
 	}
 }
 
-// startMonitor starts the command of that name, and waits until it shows a line: as
-// long as it does not, another one is caused.
+// startMonitor starts "muster monitor", and waits until it prints a line. Until then, it sends
+// requests that make the agent log.
 func startMonitor(t *testing.T, p *proctest.Agent) *proctest.Process {
 	t.Helper()
 	m := startMuster(t, "monitor", "-log-level=debug", "-http-addr="+p.Address())
@@ -92,7 +93,7 @@ func startMonitor(t *testing.T, p *proctest.Agent) *proctest.Process {
 	return m
 }
 
-// What an agent says is in the file as it is on standard output.
+// The agent's log file has the same lines as its log on standard output.
 func TestE2ELogFile(t *testing.T) {
 	t.Parallel()
 	folder := t.TempDir()

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// The one server that is left of a cluster goes on with what it has, and keeps
-// all of it.
+// After "operator raft recover", the only remaining server of a cluster starts again with all its
+// data.
 func TestE2ERecover(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -54,7 +54,7 @@ func TestE2ERecover(t *testing.T) {
 	}
 }
 
-// The operator's commands against one server.
+// TestE2EOperator runs the "muster operator" commands against a single server.
 func TestE2EOperator(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -89,7 +89,7 @@ func TestE2EOperator(t *testing.T) {
 	}
 }
 
-// A snapshot is saved, looked at, and gone back to.
+// TestE2ESnapshot saves, inspects and restores a snapshot.
 func TestE2ESnapshot(t *testing.T) {
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, ""))

@@ -92,8 +92,8 @@ func (o *tour) runAvailable(t *testing.T, page string, b block) {
 	}
 }
 
-// runPart runs a block from which commands were removed. The others must succeed, and print only
-// lines of the block's output, in order.
+// runPart runs a block from which some commands were removed. The remaining commands must succeed,
+// and may print only lines of the block's expected output, in order.
 func (o *tour) runPart(t *testing.T, b block) {
 	t.Helper()
 	if !b.shown {

@@ -43,7 +43,7 @@ func destroyServers(t *testing.T, f *proctest.Cluster) {
 	}
 }
 
-// awaitPorts waits until the SRV records of a service have exactly some ports.
+// awaitPorts waits until the SRV records of a service have exactly the ports in want.
 func awaitPorts(t *testing.T, a *proctest.Agent, limit time.Duration, service string, want ...int) {
 	t.Helper()
 	slices.Sort(want)
@@ -63,7 +63,7 @@ func awaitPorts(t *testing.T, a *proctest.Agent, limit time.Duration, service st
 	})
 }
 
-// awaitListed waits until the catalog itself has a number of instances of a service.
+// awaitListed waits until a consistent read of the catalog returns want instances of a service.
 func awaitListed(t *testing.T, a *proctest.Agent, service string, want int) {
 	t.Helper()
 	eventually(t, recoverLimit, "the agents have synced", func(ctx context.Context) error {
@@ -75,7 +75,8 @@ func awaitListed(t *testing.T, a *proctest.Agent, service string, want int) {
 	})
 }
 
-// blockSync keeps a client agent from writing to the catalog, as the staggering in a large cluster does.
+// blockSync prevents a client agent from writing to the catalog until unblock is called. It
+// imitates a large cluster, in which agents delay their syncs to spread the load.
 func blockSync(t *testing.T, a *proctest.Agent) (unblock func()) {
 	settings, err := os.ReadFile(a.File())
 	reload := func(hcl string) {
@@ -150,7 +151,8 @@ func TestOutageLosesNoRequest(t *testing.T) {
 	t.Logf("%d requests", requests.Load())
 }
 
-// Nothing caches or holds instances for a load balancer that resolves directly at the servers.
+// TestOutageAtTheServers tests an outage with load balancers that send their DNS queries directly
+// to the servers. No client agent's cache then protects them from missing instances.
 func TestOutageAtTheServers(t *testing.T) {
 	f := startOutageCluster(t, 3)
 	web, backup := newInstance(t, "web"), filepath.Join(t.TempDir(), "backup.snap")
@@ -241,7 +243,8 @@ func TestOutageOfPatroni(t *testing.T) {
 	t.Logf("the name had one address %v after both agents had synced", time.Since(synced))
 }
 
-// Patroni registers its role as a tag, with enable_tag_override. The snapshot has the roles from before a switchover.
+// Patroni's primary and replica keep their current roles in DNS when a snapshot from before a
+// switchover is restored. Patroni registers each role as a tag, with enable_tag_override.
 func TestOutageKeepsPatronisRoles(t *testing.T) {
 	f := startOutageCluster(t, 1)
 	server, reader, backup := f.Servers[0], f.Clients[0], filepath.Join(t.TempDir(), "backup")

@@ -9,14 +9,16 @@ import (
 	"testing"
 )
 
-// awaitNoFindings waits until the doctor succeeds and its summary agrees. A busy host causes notes.
+// awaitNoFindings waits until "muster doctor" succeeds and reports no errors or warnings. It allows
+// notes, because a busy host causes them.
 func (h *packageHost) awaitNoFindings(t *testing.T) {
 	t.Helper()
 	const summary = `^(No problems found in datacenter dc1\.|Datacenter dc1: errors: 0, warnings: 0, notes: [0-9]+)$`
 	h.await(t, ". cluster/cli.env; muster doctor | sed -E 's/"+summary+"/clean/'; echo $?", "clean\n0\n")
 }
 
-// The doctor finds nothing in the cluster of the secure cluster guide, and then each planted fault.
+// "muster doctor" finds no problem in the cluster from the secure cluster guide, and then reports
+// each fault that the test injects.
 func TestPackageDoctor(t *testing.T) {
 	c := startPackageCluster(t)
 	workstation, server, app := c.hosts["workstation"], c.hosts["server-2"], c.hosts["app-1"]

@@ -113,7 +113,8 @@ exec nsenter --all --target $pid setpriv --reuid=tester --regid=tester --init-gr
 	}
 }
 
-// guideStep is a block of a page, and the hosts that its first line names.
+// guideStep is a block of commands from a manual page, with the hosts to run it on, which the
+// block's first line names.
 type guideStep struct {
 	block
 	page  string

@@ -44,7 +44,8 @@ func TestPackageLinks(t *testing.T) {
 	}
 }
 
-// The guide leads from the Debian package to a secure cluster, which survives routine maintenance.
+// Following the secure cluster guide with the Debian package produces a secure cluster, which
+// survives routine maintenance.
 func TestPackageCluster(t *testing.T) {
 	c := startPackageCluster(t)
 	if *holdScript != "" {

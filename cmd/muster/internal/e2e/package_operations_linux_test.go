@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The commands of the operations page have their effects, and no lookup fails meanwhile.
+// The commands in docs/operations.md have their documented effects, and no DNS lookup fails while
+// they run.
 func TestPackageOperations(t *testing.T) {
 	c := startPackageCluster(t)
 	c.boot(t, "app-2", "server-4")

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// The manual recovers the secure cluster from the loss of all servers, with a snapshot that has tokens which have since been replaced.
+// The manual's procedure recovers the secure cluster after all servers are lost. The snapshot
+// contains tokens that were rotated after it was taken.
 func TestPackageRecovery(t *testing.T) {
 	c := startPackageCluster(t)
 	c.boot(t, "app-2")

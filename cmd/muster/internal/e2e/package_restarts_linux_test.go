@@ -121,7 +121,8 @@ func (c restartsCluster) during(t *testing.T, name, requests string, hosts []*pa
 	action()
 }
 
-// losesNothing restarts, upgrades and kills the agent of a host. A server is the leader each time.
+// losesNothing restarts, upgrades and kills the agent of a host, and checks that no application
+// request fails. If the agent is a server, it is the leader before each action.
 func (c restartsCluster) losesNothing(t *testing.T, h *packageHost) {
 	hosts := []*packageHost{c.app, c.server}
 	for _, h := range hosts {
@@ -223,7 +224,8 @@ func (c restartsCluster) crashLoopPauses(t *testing.T) {
 	c.awaitHealthy(t, c.app)
 }
 
-// slowServerRefuses keeps a server from loading its data, with a pipe in place of a file that it reads first.
+// slowServerRefuses checks that a server refuses connections while it is still loading its data. To
+// block the loading, it replaces a file that the server reads first with a named pipe.
 func (c restartsCluster) slowServerRefuses(t *testing.T) {
 	h := c.hosts["server-3"]
 	h.must(t, `sudo mv /var/lib/muster/raft/owner owner; sudo mkfifo -m 644 /var/lib/muster/raft/owner

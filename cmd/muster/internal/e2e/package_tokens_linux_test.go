@@ -13,7 +13,8 @@ func (h *packageHost) refuses(t *testing.T, script, want string) {
 	}
 }
 
-// checkTokenRotation continues after the manual has replaced the tokens of DNS and ssh. The directory "before" has the old ones.
+// checkTokenRotation runs further checks after the manual's commands have rotated the tokens for
+// DNS and for the service ssh. The directory "before" has the old tokens.
 func (c *packageCluster) checkTokenRotation(t *testing.T) {
 	workstation, app := c.hosts["workstation"], c.hosts["app-1"]
 	run := func(script string) { t.Helper(); workstation.must(t, ". cluster/cli.env\n"+script) }

@@ -19,14 +19,15 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// contestant is a system that does some work over and over.
+// contestant is a system under comparison: its process IDs, and a function that runs a load for a
+// given time and returns the number of operations.
 type contestant struct {
 	pids []int
 	run  func(time.Duration) int
 }
 
-// take lets it work for a while, and returns how much it did a second, and the microseconds of
-// processor time that each took of all its processes together.
+// take runs the load for turnTime. It returns the operations per second, and the CPU time per
+// operation of all the system's processes, in microseconds.
 func (c *contestant) take(b *testing.B) (rate, cpu float64) {
 	b.Helper()
 	return c.takeFor(b, turnTime)
@@ -46,8 +47,8 @@ func (c *contestant) takeFor(b *testing.B, d time.Duration) (rate, cpu float64) 
 	return n / time.Since(began).Seconds(), float64((spent() - before).Nanoseconds()) / 1e3 / n
 }
 
-// compare has Muster and a peer work in turns, and reports the medians. The ratios are Muster's
-// figure by that of the peer in the same turn.
+// compare measures Muster and a peer system in alternation, and reports the medians. Each ratio is
+// Muster's result divided by the peer's result in the same round.
 func compare(b *testing.B, muster, peer *contestant) {
 	b.Helper()
 	figures := map[string][]float64{}
@@ -68,7 +69,8 @@ func compare(b *testing.B, muster, peer *contestant) {
 	}
 }
 
-// musterServers are servers whose clients each write a key of their own.
+// musterServers starts n Muster servers, and returns a contestant whose clients each write their
+// own key.
 func musterServers(b *testing.B, n int, hcl string) *contestant {
 	b.Helper()
 	out := &contestant{}
@@ -86,14 +88,15 @@ func musterServers(b *testing.B, n int, hcl string) *contestant {
 	return out
 }
 
-// asTheyAre hands gRPC messages that are encoded already, and drops answers.
+// asTheyAre is a gRPC codec that sends already encoded messages, and discards responses.
 type asTheyAre struct{}
 
 func (asTheyAre) Marshal(message any) ([]byte, error) { return message.([]byte), nil }
 func (asTheyAre) Unmarshal([]byte, any) error         { return nil }
 func (asTheyAre) Name() string                        { return "proto" }
 
-// etcdServers is etcd, whose clients do the same over gRPC.
+// etcdServers starts n etcd servers, and returns a contestant whose clients each write their own
+// key over gRPC.
 func etcdServers(b *testing.B, n int) *contestant {
 	b.Helper()
 	path, err := exec.LookPath("etcd")
@@ -150,8 +153,8 @@ func etcdServers(b *testing.B, n int) *contestant {
 	return out
 }
 
-// BenchmarkWritesBesideEtcd has 64 clients write keys of 256 bytes, which are on disk, or on most
-// disks, when they are acknowledged.
+// BenchmarkWritesBesideEtcd compares Muster with etcd while 64 clients write values of 256 bytes.
+// Both systems acknowledge a write only when it is on the disks of a quorum of servers.
 func BenchmarkWritesBesideEtcd(b *testing.B) {
 	for _, servers := range []int{1, 3} {
 		b.Run(fmt.Sprintf("servers=%d", servers), func(b *testing.B) {

@@ -56,7 +56,8 @@ func registerListener(t testing.TB, at *proctest.Agent, interval string) (app *p
 	return app, port, service + ".service.consul."
 }
 
-// The interval is an hour, so only the watching of the port can explain the changes.
+// When an application crashes or restarts, another agent's DNS reflects the change. The check's
+// interval is an hour, so only the agent's watching of the listening port can have detected it.
 func TestCrashLeavesDNSOfAnotherAgent(t *testing.T) {
 	t.Parallel()
 	binary(t)
@@ -95,7 +96,9 @@ func reloadableNginx(listenFlags string) reloadable {
 	}
 }
 
-// reloadableHAProxy passes its sockets on if it has a master process. Otherwise the new process binds new ones with SO_REUSEPORT.
+// reloadableHAProxy returns HAProxy as a reloadable server. If master is set, a master process
+// passes the sockets to the new process. Otherwise the new process binds new sockets with
+// SO_REUSEPORT.
 func reloadableHAProxy(master bool) reloadable {
 	return reloadable{
 		configure: func(_, address string, number int) string {
@@ -204,8 +207,9 @@ func awaitBody(t *testing.T, url, want string) {
 	})
 }
 
-// BenchmarkCrash measures how long a killed application stays in the DNS of another client agent, and how long a restarted
-// one stays out. The ratios compare the medians with half the interval, the best that a check at intervals can do.
+// BenchmarkCrash measures how long a killed application stays in another client agent's DNS, and
+// how long a restarted application takes to return. The ratios compare the medians with half the
+// check interval, which is the best median that periodic checks alone can achieve.
 func BenchmarkCrash(b *testing.B) {
 	const interval = 10 * time.Second
 	c := proctest.NewCluster(b, 3, 2, "")

@@ -25,7 +25,9 @@ const probingOff = `check_probe_cidrs = []`
 // container is a network namespace behind a veth pair, with the addresses 172.18.0.2 to 172.18.0.254 and fd00:18::2.
 type container struct{ calls chan func() }
 
-// newContainer changes the network of the test's own process, so it skips the test unless that has no link to any other.
+// newContainer creates a container. That changes the network namespace of the test's own process,
+// so newContainer skips the test unless it runs as root, in a namespace whose only active interface
+// is loopback.
 func newContainer(t testing.TB) *container {
 	t.Helper()
 	interfaces, err := net.Interfaces()
@@ -61,7 +63,8 @@ func runScript(script string) error {
 	return nil
 }
 
-// do calls a function in the container. Its sockets and processes stay there.
+// do calls f in the container's network namespace. Sockets and processes that f creates belong to
+// that namespace.
 func (c *container) do(t testing.TB, f func() error) {
 	t.Helper()
 	done := make(chan error)
@@ -130,7 +133,8 @@ func (a *containerApp) stall(address string, length time.Duration) {
 	<-end
 }
 
-// checkFields is a check's definition. The client's type cannot turn off the TLS of H2PING.
+// checkFields is a check definition as JSON fields. The API client's struct is not used, because it
+// cannot disable TLS for an H2PING check.
 type checkFields map[string]any
 
 func registerCheck(t testing.TB, at *proctest.Agent, service string, check checkFields) (name string) {
@@ -143,7 +147,8 @@ func registerCheck(t testing.TB, at *proctest.Agent, service string, check check
 	return name
 }
 
-// The interval is an hour, so only the probes can explain the changes.
+// The agent detects the crash of an application in a container. The checks' interval is an hour, so
+// only the agent's probes of the ports can have detected it.
 func TestE2EContainerCrash(t *testing.T) {
 	binary(t)
 	c := newContainer(t)

@@ -98,8 +98,8 @@ func lookupDNS(ctx context.Context, p *proctest.Agent, name string, kind uint16)
 	return reply, err
 }
 
-// expectPorts waits until the SRV records of a name have these ports; without
-// any, until the name does not exist.
+// expectPorts waits until the SRV records of name have exactly the ports in want. If want is empty,
+// it waits for NXDOMAIN.
 func expectPorts(t testing.TB, p *proctest.Agent, name string, want ...uint16) {
 	t.Helper()
 	eventually(t, settleLimit, fmt.Sprintf("%s has the ports %v", name, want), func(ctx context.Context) error {

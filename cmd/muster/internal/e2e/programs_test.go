@@ -14,8 +14,8 @@ import (
 // etcdProgramLimit allows for a slow start of RabbitMQ or kube-apiserver on a busy machine.
 const etcdProgramLimit = 3 * time.Minute
 
-// findProgram returns the path of another program, also where users other than root do not
-// look, or skips the test.
+// findProgram returns the path of a program, or skips the test if it is missing. Besides PATH, it
+// searches the sbin directories, which are often not on an unprivileged user's PATH.
 func findProgram(t *testing.T, name string) string {
 	t.Helper()
 	for _, folder := range []string{"", "/usr/sbin/", "/usr/local/sbin/"} {
@@ -40,9 +40,8 @@ func manualSample(t *testing.T, page, program string) string {
 	return sample
 }
 
-// runProgram runs another program on a file with its configuration, whose path is added to
-// the last argument, and returns the process. The process and its children are killed when the
-// test ends.
+// runProgram writes configuration to a file, appends the file's path to the last argument, and
+// starts the program. The process and its children are killed when the test ends.
 func runProgram(t *testing.T, path, configuration string, arguments ...string) *proctest.Process {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), filepath.Base(path)+".yml")

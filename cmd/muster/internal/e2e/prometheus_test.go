@@ -18,8 +18,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// Prometheus with the configuration of the manual finds services in the catalog and scrapes
-// them, and no longer once they are gone.
+// With the manual's configuration, Prometheus discovers and scrapes the services in the catalog,
+// and stops when they are deregistered.
 func TestE2EPrometheus(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

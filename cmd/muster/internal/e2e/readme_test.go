@@ -37,7 +37,8 @@ const (
 	filterPrefix = "<!-- test: "
 )
 
-// block is a fenced block of commands, with the output that stands below it.
+// block is a fenced block of shell commands in a manual page, with the expected output that follows
+// it.
 type block struct {
 	line     int
 	commands string
@@ -133,7 +134,7 @@ func requireAddresses(t *testing.T, blocks []block) {
 	}
 }
 
-// manual is the README and the pages under docs.
+// manual returns the paths of the README and the pages under docs.
 func manual(t *testing.T) []string {
 	t.Helper()
 	pages, err := filepath.Glob(filepath.Join(sourceTop, "docs", "*.md"))
@@ -152,8 +153,8 @@ func readPage(t *testing.T, page string) string {
 	return string(text)
 }
 
-// readBlocks finds the blocks of shell commands, and below some of them a block
-// of text with their output.
+// readBlocks returns the blocks of shell commands in a page, each with its expected output if a
+// text block follows it.
 func readBlocks(t *testing.T, page string) []block {
 	t.Helper()
 	var blocks []block
@@ -273,7 +274,8 @@ func newTour(t *testing.T) *tour {
 	return tour
 }
 
-// startDevAgent starts the agent that the page starts in another terminal.
+// startDevAgent starts the development agent that a page tells the reader to start in another
+// terminal.
 func (o *tour) startDevAgent(t *testing.T, flags ...string) {
 	t.Helper()
 	s := &proctest.Config{Dir: t.TempDir(), Ports: o.ports}
@@ -283,7 +285,8 @@ func (o *tour) startDevAgent(t *testing.T, flags ...string) {
 
 func (o *tour) translate(text string) string { return o.replacer.Replace(text) }
 
-// run gives a block to the shell, and compares what it prints.
+// run runs a block in the shell. If the page shows its output, run retries the block until the
+// output matches.
 func (o *tour) run(t *testing.T, b block) {
 	t.Helper()
 	if !b.shown {
@@ -302,7 +305,7 @@ func (o *tour) run(t *testing.T, b block) {
 	})
 }
 
-// give runs commands and returns what they print.
+// give sends commands to the shell, and returns their output.
 func (o *tour) give(t *testing.T, line int, commands string) string {
 	t.Helper()
 	before := len(o.out.String())

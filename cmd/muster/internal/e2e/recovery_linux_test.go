@@ -20,8 +20,9 @@ import (
 
 var recoveryFlag = flag.Bool("recovery", false, "run TestRecoveredPrimary")
 
-// The primary of two datacenters is recovered from a snapshot, with TLS and ACLs, and its former servers return. Those
-// run 0.7 until one is upgraded, and the client agents run this version, 0.7 and 0.6.
+// TestRecoveredPrimary recovers the primary of two datacenters from a snapshot, with TLS and ACLs,
+// and then restarts its former servers. The former servers run release 0.7 until one of them is
+// upgraded. The client agents run this version, 0.7 and 0.6.
 func TestRecoveredPrimary(t *testing.T) {
 	if !*recoveryFlag {
 		t.Skip("it takes minutes, and builds other versions: give -recovery")
@@ -158,7 +159,9 @@ func (f *recoveryFederation) awaitResponse(t *testing.T, a *proctest.Agent, path
 	})
 }
 
-// awaitInUse waits until some agents find a new instance of the recovered cluster, which lists theirs and replicates its ACLs.
+// awaitInUse registers a new instance in the recovered cluster, and waits until the given agents
+// find it. It also waits until the cluster lists those agents' instances, and its ACLs are
+// replicated.
 func (f *recoveryFederation) awaitInUse(t *testing.T, name string, agents []*proctest.Agent) {
 	t.Helper()
 	server := f.recovered.Servers[0]

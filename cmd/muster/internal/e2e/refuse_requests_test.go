@@ -17,9 +17,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// A request that is refused says why and leaves nothing behind, neither in what
-// the cluster has agreed on nor at the agent nor on its disk; nor after a
-// restart.
+// A rejected request gets an error that gives the reason, and changes nothing in the replicated
+// state, in the agent's local state or on disk, even after a restart.
 func TestRefuseRequests(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -89,8 +88,8 @@ func TestRefuseRequests(t *testing.T) {
 	}
 }
 
-// awaitItself waits for the writes of a starting server, which logs at debug level: those of its anti-entropy
-// sync, and those of the leader.
+// awaitItself waits until a starting server has finished the writes that register its own node:
+// those of its anti-entropy sync, and those of the leader. The server must log at debug level.
 func awaitItself(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	awaitOutput(t, p.Process, "recorded the sync of the node")
@@ -103,7 +102,7 @@ func awaitItself(t *testing.T, p *proctest.Agent) {
 	})
 }
 
-// stateHash is the hash over all that the cluster has agreed on.
+// stateHash returns the hash of the server's replicated state.
 func stateHash(t *testing.T, p *proctest.Agent) string {
 	t.Helper()
 	self, err := p.Client.Agent().Self()
@@ -137,7 +136,7 @@ func httpPut(t *testing.T, p *proctest.Agent, path, body string) (status int, an
 	return response.StatusCode, string(text)
 }
 
-// expectNothing fails the test if the agent has anything but itself.
+// expectNothing fails the test if the agent has any data other than its own registration.
 func expectNothing(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	keys, _, err := p.Client.KV().Keys("", "", nil)

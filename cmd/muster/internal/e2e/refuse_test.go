@@ -19,8 +19,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// refusal is a start that must fail. Its settings are a server's; prepare makes
-// them impossible.
+// refusal is a test case in which an agent must refuse to start. prepare changes a valid server's
+// configuration or data so that the start fails.
 type refusal struct {
 	name    string
 	prepare func(t *testing.T, s *proctest.Config) (flags []string)
@@ -28,8 +28,8 @@ type refusal struct {
 	noData  bool     // there was no data folder before, and must be none after
 }
 
-// run starts the agent and looks at what is left of it: a message, the exit code
-// of a failure, and nothing else.
+// run starts the agent, and checks that it prints the expected error, exits with code 1, and leaves
+// no other trace.
 func (r refusal) run(t *testing.T, s *proctest.Config) {
 	t.Helper()
 	flags := r.prepare(t, s)
@@ -63,7 +63,7 @@ func (r refusal) run(t *testing.T, s *proctest.Config) {
 	}
 }
 
-// tree lists the files below a folder with what is in them.
+// tree returns a description of the mode and content of each file below folder, by relative path.
 func tree(t *testing.T, folder string) map[string]string {
 	t.Helper()
 	found := map[string]string{}
@@ -90,7 +90,8 @@ func tree(t *testing.T, folder string) map[string]string {
 	return found
 }
 
-// expectUntouched fails the test for files that came or went.
+// expectUntouched fails the test if a file in folder was created, changed or deleted since [tree]
+// returned before.
 func expectUntouched(t *testing.T, folder string, before map[string]string) {
 	t.Helper()
 	after := tree(t, folder)
@@ -176,7 +177,7 @@ func TestRefusePortInUse(t *testing.T) {
 	}
 }
 
-// put writes a file of the data folder, and the folders that it is in.
+// put writes a file in the data directory, and creates its parent directories.
 func put(t *testing.T, s *proctest.Config, name, text string) {
 	t.Helper()
 	path := filepath.Join(s.DataDir(), filepath.FromSlash(name))
@@ -188,8 +189,8 @@ func put(t *testing.T, s *proctest.Config, name, text string) {
 	}
 }
 
-// puts is a preparation that writes files of the data folder, given as pairs of
-// name and text.
+// puts returns a [refusal] prepare function that writes files in the data directory. files
+// alternates names and contents.
 func puts(files ...string) func(*testing.T, *proctest.Config) []string {
 	return func(t *testing.T, s *proctest.Config) []string {
 		for i := 0; i < len(files); i += 2 {
@@ -199,7 +200,8 @@ func puts(files ...string) func(*testing.T, *proctest.Config) []string {
 	}
 }
 
-// A data folder with the state of another program is left alone.
+// The agent refuses to start on a data directory that belongs to another program, and does not
+// modify it.
 func TestRefuseForeignData(t *testing.T) {
 	t.Parallel()
 	const id = "11111111-2222-3333-4444-555555555555"
@@ -225,7 +227,7 @@ func TestRefuseForeignData(t *testing.T) {
 	}
 }
 
-// A data folder that cannot be written is named.
+// If the data directory is not writable, the agent refuses to start with an error that names it.
 func TestRefuseUnwritableData(t *testing.T) {
 	t.Parallel()
 	for _, r := range []refusal{
@@ -271,7 +273,8 @@ func TestRefuseUnwritableData(t *testing.T) {
 	}
 }
 
-// What another agent uses is left to it.
+// An agent refuses to start on a data directory that another agent is using, and does not disturb
+// that agent.
 func TestRefuseDataInUse(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -292,9 +295,9 @@ func TestRefuseDataInUse(t *testing.T) {
 	}
 }
 
-// Data that is damaged, or of another node, is named and kept: an agent that
-// began anew in its place would have lost everything. Once what was wrong is put
-// right, all is there.
+// If the data is damaged or belongs to another node, the agent reports that and leaves the data
+// unchanged. Starting with an empty state instead would lose everything. After the files are
+// repaired, the agent has all its data.
 func TestRefuseDamagedData(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -349,7 +352,7 @@ func TestRefuseDamagedData(t *testing.T) {
 	}
 }
 
-// repair brings back the files of a data folder that differ from the whole one.
+// repair restores the files in folder that differ from the intact copy in the directory whole.
 func repair(t *testing.T, folder, whole string, damaged map[string]string) {
 	t.Helper()
 	for name, want := range tree(t, whole) {
@@ -373,7 +376,8 @@ func repair(t *testing.T, folder, whole string, damaged map[string]string) {
 	}
 }
 
-// edits is a preparation that changes files of the data folder.
+// edits returns a [refusal] prepare function that applies change to the files in the data directory
+// that match pattern.
 func edits(pattern string, change func([]byte) []byte) func(*testing.T, *proctest.Config) []string {
 	return func(t *testing.T, s *proctest.Config) []string {
 		for _, path := range matching(t, s, pattern) {
@@ -389,7 +393,8 @@ func edits(pattern string, change func([]byte) []byte) func(*testing.T, *proctes
 	}
 }
 
-// removes is a preparation that removes files and folders of the data folder.
+// removes returns a [refusal] prepare function that deletes the files and directories in the data
+// directory that match pattern.
 func removes(pattern string) func(*testing.T, *proctest.Config) []string {
 	return func(t *testing.T, s *proctest.Config) []string {
 		for _, path := range matching(t, s, pattern) {

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// With auto_reload_config a file counts soon after it was changed, and the
-// command tells what else did.
+// With auto_reload_config, a changed configuration file takes effect without a signal. "muster
+// reload" still reports the result of a reload.
 func TestE2EAutoReload(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

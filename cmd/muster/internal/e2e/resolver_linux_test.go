@@ -12,9 +12,9 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// onlyResolver is a machine in namespaces of its own, whose resolv.conf names nothing but the
-// agent. The address on lo is there because the C library asks for no IPv4 addresses on a machine
-// that has none itself.
+// onlyResolver is a script that simulates a machine whose resolv.conf names only the agent. It adds
+// an address to lo, because the C library does not query for IPv4 addresses on a machine that has
+// no IPv4 address itself.
 const onlyResolver = `set -e
 ip link set lo up
 ip address add 10.99.0.1/32 dev lo
@@ -30,7 +30,8 @@ for name in web.service.consul www.example.com; do
 done
 `
 
-// TestTheOnlyResolver has a machine look up names of the catalog and of the world.
+// A machine that uses the agent as its only resolver can look up both catalog names and external
+// names.
 func TestTheOnlyResolver(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -39,9 +40,13 @@ func TestTheOnlyResolver(t *testing.T) {
 	}
 }
 
-// canaryHost resolves a 5% canary with glibc. Its address is the closer one, which glibc would prefer. The script
-// prints the canary's count in 4,000 lookups: at the agent beside 2 instances, and then beside 20 of which one warns,
-// at the agent and through Unbound. After a drain, it prints the count of the others in 200 lookups at each resolver.
+// canaryHost is a script that uses glibc to resolve a service whose canary instance should get 5%
+// of the lookups. The canary has the closer address, which glibc would prefer.
+//
+// The script prints how many of 4,000 lookups return the canary. It first asks the agent, with 2
+// other instances. It then asks the agent and Unbound, with 20 other instances of which one has a
+// warning. Finally it drains the canary, and prints how many of 200 lookups at each resolver return
+// other instances.
 const canaryHost = `set -e
 ip link set lo up
 ip link add v0 type veth peer name v1

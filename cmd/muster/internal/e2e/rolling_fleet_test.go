@@ -28,8 +28,9 @@ var deploymentsFlag = flag.Bool("deployments", false, "run deployments, reboots 
 
 const deployScript = `"$SCRIPTS/rolling-deploy.sh" web host`
 
-// No request fails, although the load balancers are slow to follow and retry nothing. A broken or starting release fails
-// every request, so it gets none.
+// No request fails during deployments, although the load balancers pick up changes slowly and never
+// retry. An instance that is broken or still starting fails every request, so the test also shows
+// that such an instance gets no traffic.
 func TestDeploymentsLoseNoRequest(t *testing.T) {
 	if !*deploymentsFlag {
 		t.Skip("requires -deployments")
@@ -69,7 +70,7 @@ type webRelease struct {
 	ready   time.Time
 }
 
-// webFleet has the client agents lb, app-1 to app-3, and spare.
+// webFleet is a cluster with the client agents lb, app-1 to app-3, and spare.
 type webFleet struct {
 	*proctest.Cluster
 	dir, deployToken string
@@ -236,7 +237,8 @@ func (f *webFleet) scaleIn(t *testing.T) {
 	f.Clients = f.Clients[:4]
 }
 
-// restart does what systemd does. The agents stay away for longer than it takes to detect a crash.
+// restart restarts agents with the signal that the systemd unit uses. The agents stay down for
+// longer than it takes to detect a crash.
 func (f *webFleet) restart(t *testing.T, agents ...*proctest.Agent) {
 	for _, a := range agents {
 		a.Signal(t, f.restartSignal)
@@ -251,7 +253,8 @@ func (f *webFleet) restart(t *testing.T, agents ...*proctest.Agent) {
 
 func (f *webFleet) restartClients(t *testing.T) { f.restart(t, f.Clients...) }
 
-// restartServers restarts them once by a signal, and once by a leave that follows as soon as the previous server responds.
+// restartServers restarts each server twice: first with a signal, and then after a leave request.
+// Each server leaves as soon as the previous one responds again.
 func (f *webFleet) restartServers(t *testing.T) {
 	for _, s := range f.Servers {
 		f.restart(t, s)

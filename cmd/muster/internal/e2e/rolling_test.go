@@ -22,8 +22,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// The manual's script replaces every instance, and its commands reboot a host, behind load balancers that are slow
-// to follow and retry nothing.
+// The manual's rolling deployment script replaces every instance, and the manual's commands reboot
+// a host. No request fails, although the load balancers pick up changes slowly and never retry.
 func TestE2ERollingDeployment(t *testing.T) {
 	parallel.Long(t)
 	if testing.Short() {
@@ -143,7 +143,8 @@ func tryWithHosts(t *testing.T, agent *proctest.Agent, script string, act func(r
 	}
 }
 
-// newControlServer returns a directory with the binary, and with programs that call handle and wait for it.
+// newControlServer returns a directory that contains the muster binary and the programs "host" and
+// "ssh". Each of those programs passes its arguments to handle, and waits until handle returns.
 func newControlServer(t *testing.T, handle func(arguments string)) string {
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { handle(r.FormValue("arguments")) }))
 	t.Cleanup(server.Close)
@@ -169,8 +170,9 @@ func startSlowHAProxy(t *testing.T, program string, agent *proctest.Agent) strin
 	return address
 }
 
-// startPollingTraefik sets a default certificate. Without one, Traefik generates an RSA key for each change, which
-// can take longer than the grace period on a busy machine.
+// startPollingTraefik starts Traefik in polling mode, and returns its address. It sets a default
+// certificate. Without one, Traefik generates an RSA key for each change, which can take longer
+// than the deployment's grace period on a busy machine.
 func startPollingTraefik(t *testing.T, program string, agent *proctest.Agent) string {
 	address, pair := fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP), certstest.SelfSigned(t, "web.example.com")
 	store := filepath.Join(t.TempDir(), "tls.yml")
@@ -193,7 +195,8 @@ type rollingLoad struct {
 	returned [2]atomic.Bool
 }
 
-// startRollingLoad fails the test if a request fails.
+// startRollingLoad sends requests through the proxies in the background, and fails the test if any
+// request fails.
 func startRollingLoad(t *testing.T, proxies ...string) *rollingLoad {
 	load, client := new(rollingLoad), &http.Client{Timeout: settleLimit}
 	t.Cleanup(client.CloseIdleConnections)

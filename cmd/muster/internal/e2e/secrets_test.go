@@ -20,16 +20,16 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// secrets are texts that nobody may find in what an agent says, by what they are.
+// secrets maps descriptions to secret values that must not appear in an agent's output.
 type secrets map[string]string
 
-// add takes a new secret and returns it.
+// add records a secret under the description what, and returns it without surrounding white space.
 func (s secrets) add(what, secret string) string {
 	s[what] = strings.TrimSpace(secret)
 	return s[what]
 }
 
-// expectNone looks for the secrets in a text.
+// expectNone fails the test if text is empty or contains one of the secrets.
 func (s secrets) expectNone(t *testing.T, where, text string) {
 	t.Helper()
 	if text == "" {
@@ -42,8 +42,8 @@ func (s secrets) expectNone(t *testing.T, where, text string) {
 	}
 }
 
-// An agent that has all kinds of secrets, and is asked with more of them, keeps them to itself:
-// in its log at the lowest level, in answers and errors, and on the disk for other users.
+// An agent does not reveal the secrets in its configuration or in requests. They must not appear in
+// its most verbose log, in responses and errors, or in files that other users can read.
 func TestE2ESecretsStaySecret(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -171,8 +171,8 @@ func TestE2ESecretsStaySecret(t *testing.T) {
 	}
 }
 
-// expectPrivate finds no file below a folder that other users of the machine may read, but for
-// certificates, which everybody is shown anyway.
+// expectPrivate fails the test if other users can read a file below top. Certificates are exempt,
+// because they are public.
 func expectPrivate(t *testing.T, top string) {
 	t.Helper()
 	files := 0

@@ -88,7 +88,7 @@ func TestE2ESecureCluster(t *testing.T) {
 	}
 }
 
-// secureCluster is the cluster of the page, as a test reaches it.
+// secureCluster gives a test access to the trial cluster that the manual's commands have started.
 type secureCluster struct {
 	tour  *tour
 	hosts []string // three servers and a client agent
@@ -96,7 +96,7 @@ type secureCluster struct {
 
 func (c *secureCluster) at(host string, port int) string { return fmt.Sprintf("%s:%d", host, port) }
 
-// client asks an agent with the first token.
+// client returns a KV client for the agent on host, with the initial management token.
 func (c *secureCluster) client(t *testing.T, host string) *api.KV {
 	t.Helper()
 	secret := strings.TrimSpace(readPage(t, c.file("root.token")))
@@ -107,7 +107,8 @@ func (c *secureCluster) client(t *testing.T, host string) *api.KV {
 	return client.KV()
 }
 
-// refusesStrangers comes without a token, without TLS and with a certificate of another authority.
+// refusesStrangers checks that the agents reject clients that have no token, do not use TLS, or
+// have a certificate from another CA.
 func (c *secureCluster) refusesStrangers(t *testing.T) {
 	t.Helper()
 	ports := c.tour.ports
@@ -238,7 +239,8 @@ func (c *secureCluster) use(t *testing.T) (finish func()) {
 	}
 }
 
-// expectRenewed waits until every agent shows the certificate that is in its folder now.
+// expectRenewed waits until every agent presents the certificate that is currently in its
+// directory.
 func (c *secureCluster) expectRenewed(t *testing.T) {
 	t.Helper()
 	for i, name := range []string{"server-1", "server-2", "server-3", "app-1"} {

@@ -19,7 +19,8 @@ const sharedClients = 6
 // numberedRequest sends request number n.
 type numberedRequest func(c *api.Client, n int) error
 
-// sendWhile sends requests with the following numbers, for as long as more returns true.
+// sendWhile sends requests from concurrent clients. Each request takes its number from next, and
+// the clients stop when more returns false.
 func sendWhile(b *testing.B, c *proctest.Cluster, next *atomic.Int64, send numberedRequest, more func(n int) bool) {
 	var clients sync.WaitGroup
 	for i := range sharedClients {
@@ -48,7 +49,8 @@ func sending(b *testing.B, c *proctest.Cluster, send numberedRequest) *contestan
 	return out
 }
 
-// registerShared registers one of a number of instances, in services of ten. Each round changes their tags.
+// registerShared returns a request function that registers size instances in rotation, ten per
+// service. Each pass over the instances changes their tags.
 func registerShared(size int, ttl string) numberedRequest {
 	return func(c *api.Client, n int) error {
 		return c.Agent().ServiceRegister(&api.AgentServiceRegistration{

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// The streams of a process have paths, too. What is behind them may be a file, which
-// goes on where the process began.
+// The snapshot commands accept the path of a standard stream, such as /dev/stdout. If the stream is
+// redirected to a file, they continue at the stream's position instead of replacing the file.
 func TestSnapshotByThePathOfAStream(t *testing.T) {
 	if _, err := os.Stat("/dev/stdout"); err != nil {
 		t.Skip("this system has no /dev/stdout")

@@ -19,8 +19,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// What the load chooses from. The sets are small and fixed, so that the agent
-// holds about as much after a minute as after a day.
+// These constants size the soak test's load. The sets of keys, services and nodes are small and
+// fixed, so that the agent holds about as much data after a minute as after a day.
 const (
 	soakWorkers    = 8
 	soakKeys       = 4000 // in folders of soakFolder
@@ -37,7 +37,7 @@ const (
 	soakMaxFailure = 20
 )
 
-// soakLoad asks an agent for all that it can do.
+// soakLoad sends an agent a mix of all kinds of request.
 type soakLoad struct {
 	process  *proctest.Agent
 	base     string // URL of the agent
@@ -125,7 +125,8 @@ func (l *soakLoad) run(ctx context.Context, length time.Duration) {
 	group.Wait()
 }
 
-// rest takes away what the agent does by itself, and the connections.
+// rest deregisters the checks that the agent runs by itself, and closes the load's idle
+// connections, so that the agent becomes idle.
 func (l *soakLoad) rest(t *testing.T) {
 	t.Helper()
 	for i := range soakPolled {
@@ -134,7 +135,8 @@ func (l *soakLoad) rest(t *testing.T) {
 	l.client.CloseIdleConnections()
 }
 
-// call makes a request and notes an answer that it may not get.
+// call sends a request, and returns the response's index. It records a failure if the status is not
+// in want.
 func (l *soakLoad) call(method, path, body string, want ...int) (index string) {
 	ctx, cancel := context.WithTimeout(context.Background(), soakTimeout)
 	defer cancel()
@@ -284,8 +286,8 @@ func (l *soakLoad) updateCheck(r *rand.Rand) {
 		fmt.Sprintf(`{"Status":%q,"Output":%q}`, soakStatus(r), strings.Repeat("u", r.IntN(200))), 200, 404)
 }
 
-// soakReads are what can be asked and waited for; %d is one of the services,
-// nodes or folders.
+// soakReads are the paths for reads and blocking queries. %d stands for the number of a service,
+// node or key prefix.
 var soakReads = []string{
 	"/v1/health/service/soak-%d?passing", "/v1/health/service/soak-%d", "/v1/health/service/soak-%d?tag=own",
 	"/v1/catalog/service/soak-%d", "/v1/catalog/services?n=%d", "/v1/catalog/nodes?n=%d", "/v1/catalog/node/outer-%d",
@@ -299,8 +301,8 @@ func soakRead(r *rand.Rand) string {
 
 func (l *soakLoad) read(r *rand.Rand) { l.call("GET", soakRead(r), "", 200, 404) }
 
-// wait makes a blocking query beside the load, unless there are enough. Half of
-// them are given up by the client before they end.
+// wait starts a blocking query in the background, unless soakWaiters queries are already running.
+// The client cancels half of the queries before they return.
 func (l *soakLoad) wait(ctx context.Context, group *sync.WaitGroup, r *rand.Rand) {
 	select {
 	case l.waiting <- struct{}{}:
@@ -329,7 +331,7 @@ func (l *soakLoad) wait(ctx context.Context, group *sync.WaitGroup, r *rand.Rand
 	})
 }
 
-// soakNames are what DNS is asked for.
+// soakNames are the patterns of the names in the load's DNS queries.
 var soakNames = []string{
 	"soak-%d.service.consul.", "own.soak-%d.service.consul.", "outer-%d.node.consul.", "missing-%d.service.consul.",
 	"_soak-%d._tcp.service.consul.", "%d.0.1.127.in-addr.arpa.", "soak-%d.service.dc1.consul.",

@@ -45,8 +45,8 @@ const (
 	soakProfiling = 2 * time.Minute
 )
 
-// An agent that runs for long under every kind of request needs no more memory
-// and no more goroutines than it did once it was warm.
+// An agent that serves all kinds of request for a long time uses no more memory or goroutines at
+// the end than just after its warm-up.
 func TestSoak(t *testing.T) {
 	if *soak == 0 {
 		t.Skip("give -soak=1h to run it")
@@ -71,8 +71,8 @@ func TestSoak(t *testing.T) {
 	judgeSoak(t, samples)
 }
 
-// judgeSoak holds the last sixth of a soak against the one after the warm-up: in
-// an hour these are ten minutes each.
+// judgeSoak compares the samples from the last sixth of the run with those from the sixth that
+// follows the warm-up. In a run of one hour, each period lasts ten minutes.
 func judgeSoak(t *testing.T, samples []soakSample) {
 	t.Helper()
 	length := samples[len(samples)-1].at
@@ -111,7 +111,7 @@ func medianOf(values []int) int {
 
 func mib(bytes int) float64 { return float64(bytes) / (1 << 20) }
 
-// soakSample is what the agent holds while nobody asks for anything.
+// soakSample is the agent's resource usage while the load is paused.
 type soakSample struct {
 	at         time.Duration
 	heap       int // bytes in use after a collection
@@ -130,7 +130,8 @@ func (s soakSample) String() string {
 		s.at.Round(time.Second), mib(s.heap), s.objects, s.goroutines, mib(s.resident), s.cpu.Seconds(), s.requests)
 }
 
-// sample waits until what the load left under way has ended, and measures.
+// sample waits until the agent has finished the work that the load started, and then measures its
+// resource usage.
 func (l *soakLoad) sample(t *testing.T, at time.Duration) soakSample {
 	t.Helper()
 	l.rest(t)
@@ -143,7 +144,8 @@ func (l *soakLoad) sample(t *testing.T, at time.Duration) soakSample {
 	return s
 }
 
-// settled is the number of goroutines once it no longer changes.
+// settled waits until the agent's number of goroutines stops changing, or until soakSettle has
+// passed, and returns the number.
 func (l *soakLoad) settled(t *testing.T) int {
 	t.Helper()
 	ticker := time.NewTicker(soakLook)
@@ -178,7 +180,7 @@ func (l *soakLoad) profile(t *testing.T, which string) string {
 	return string(text)
 }
 
-// profileField is the number behind a label of a profile's text.
+// profileField returns the number that follows label in the text of a profile.
 func profileField(t *testing.T, text, label string) int {
 	t.Helper()
 	_, rest, found := strings.Cut(text, label)

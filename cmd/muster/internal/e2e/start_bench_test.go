@@ -18,7 +18,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// What a loaded server holds.
+// These constants give the amount of data on the server in BenchmarkRestart, and the benchmarks'
+// time limits.
 const (
 	loadedKeys      = 100_000
 	loadedValue     = 128 // bytes
@@ -36,9 +37,8 @@ const (
 	quietTime = 5 * time.Second
 )
 
-// BenchmarkStart starts the binary as it is released, and says how long it took
-// from the start of the process, and what the process then weighs. All figures
-// are medians.
+// BenchmarkStart starts the binary as it is released, and reports the time from the start of the
+// process until it is ready, and its memory use at that point. All results are medians.
 func BenchmarkStart(b *testing.B) {
 	b.Run("dev", func(b *testing.B) {
 		benchmarkStarts(b, func() *proctest.Config { return devSettings(b) }, "-dev")
@@ -49,8 +49,8 @@ func BenchmarkStart(b *testing.B) {
 	})
 }
 
-// BenchmarkRestart restarts a server that holds much, either all of it in its
-// log, or in the snapshot that it takes by itself with default settings.
+// BenchmarkRestart restarts a server with a large data set. The data is either all in the Raft log,
+// or in a snapshot that the server took with its default settings.
 func BenchmarkRestart(b *testing.B) {
 	for _, bench := range []struct {
 		name, extra string
@@ -71,7 +71,7 @@ func BenchmarkRestart(b *testing.B) {
 	}
 }
 
-// devSettings are for -dev, which decides all but the ports by itself.
+// devSettings returns a configuration for -dev that sets only the ports.
 func devSettings(b *testing.B) *proctest.Config {
 	b.Helper()
 	s := proctest.NewConfig(b, "")
@@ -104,8 +104,8 @@ func benchmarkStarts(b *testing.B, next func() *proctest.Config, flags ...string
 	b.ReportMetric(mib(medianOf(peak)), "peak-MiB")
 }
 
-// requestUntil asks an agent that starts until it answers as wanted, and says when it
-// did.
+// requestUntil repeats a request to a starting agent until wanted accepts the response body, and
+// returns the time at which that happened.
 func requestUntil(b testing.TB, p *proctest.Agent, method, path, body string, wanted func(string) bool) time.Time {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startLimit)
@@ -141,8 +141,8 @@ func request(ctx context.Context, client *http.Client, method, url, body string)
 	return response.StatusCode, string(text), err
 }
 
-// fill writes keys and instances, each with a request of its own, so that the
-// log has as many entries.
+// fill writes keys and instances, each with its own request, so that the Raft log has one entry for
+// each.
 func fill(b testing.TB, p *proctest.Agent) {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), loadLimit)

@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
-// faultyCluster has a host on which a fault is planted, and another at which the operator works.
+// faultyCluster is a cluster in which a fault is injected at the agent host, and the operator's
+// commands run at the agent observer.
 type faultyCluster struct {
 	*netnsCluster
 	host, observer *proctest.Agent
@@ -21,7 +22,7 @@ type faultyCluster struct {
 
 const statusToken, unknownToken = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002"
 
-// A planting is one step towards a fault.
+// A planting is one step in injecting a fault.
 type planting func(*faultyCluster)
 
 // hostRuns runs a script in the host's network namespace and directory.
@@ -87,7 +88,8 @@ func hostCallsEtcd(path, body string) planting {
 	return hostRuns(fmt.Sprintf("curl -sSf --retry 30 --retry-delay 1 --retry-all-errors -H 'Authorization: %s' -d '%s' http://127.0.0.1:2379/v3/%s", statusToken, body, path))
 }
 
-// The first screen of "muster status" at another host names each kind of the doctor's errors.
+// The first screen of "muster status" reports each kind of error that "muster doctor" detects, even
+// when the fault is on another host.
 func TestNetnsStatusNamesEveryError(t *testing.T) {
 	const register, lateToken = "PUT /v1/agent/service/register", `{"AccessorID": "11111111-2222-4333-8444-000000000003", "SecretID": "` + unknownToken + `", "Policies": [{"Name": "global-management"}]}`
 	const client, server, onlyServer = 0, 1, 2 // the role of the host

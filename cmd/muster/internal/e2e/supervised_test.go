@@ -15,7 +15,8 @@ import (
 	"github.com/muster-sd/muster/agent/platformtest"
 )
 
-// listenAsSupervisor hears what an agent tells its service manager.
+// listenAsSupervisor opens a systemd notification socket. It returns the environment that points an
+// agent to the socket, and a function that returns the next notification.
 func listenAsSupervisor(t *testing.T, watchdog string) (env []string, next func() string) {
 	t.Helper()
 	platformtest.RequireLinux(t, "systemd's notification protocol")
@@ -39,7 +40,7 @@ func listenAsSupervisor(t *testing.T, watchdog string) (env []string, next func(
 	}
 }
 
-// A unit of Type=notify hears of a server's whole life.
+// A server notifies systemd of each stage of its lifecycle, as a unit with Type=notify requires.
 func TestE2ESupervised(t *testing.T) {
 	t.Parallel()
 	env, next := listenAsSupervisor(t, "200000")
@@ -78,7 +79,8 @@ func TestE2ESupervised(t *testing.T) {
 	p.Wait(t)
 }
 
-// What a check runs does not speak to the service manager in the agent's name.
+// A script check does not inherit the agent's systemd notification variables, so it cannot send
+// notifications in the agent's name.
 func TestE2EChecksAreNotSupervised(t *testing.T) {
 	t.Parallel()
 	env, _ := listenAsSupervisor(t, "60000000")

@@ -20,8 +20,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// logStoreKeys are all the keys that, by their names, might have to do with how
-// the log gets to the disk.
+// logStoreKeys sets all the configuration keys whose names suggest that they affect how the Raft
+// log is written to disk.
 const logStoreKeys = `
 raft_logstore {
   backend           = "wal"
@@ -33,11 +33,9 @@ raft_logstore {
 raft_boltdb { NoFreelistSync = true }
 `
 
-// Between the moment that a request arrives and the moment that it is answered
-// with success, what it writes goes to a file, and the file to the disk. No
-// setting changes that; only an agent that keeps nothing on disk at all is
-// different, which shows that this test would find an answer that came too
-// early.
+// The agent writes each change to a file and syncs the file before it acknowledges the request,
+// whatever its settings. The exception is a development agent, which keeps nothing on disk. That
+// case shows that the test can detect a premature response.
 func TestSyncBeforeAnswer(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -85,7 +83,8 @@ func TestSyncBeforeAnswer(t *testing.T) {
 	}
 }
 
-// Keys whose names speak of syncing have no say in it: see logStoreKeys.
+// No configuration key with "sync" in its name has any effect, so none can turn off syncing to
+// disk. See also logStoreKeys.
 func TestNoKeyTurnsSyncingOff(t *testing.T) {
 	var found []string
 	for _, key := range config.Keys() {
@@ -98,8 +97,8 @@ func TestNoKeyTurnsSyncingOff(t *testing.T) {
 	}
 }
 
-// syncWrite is a write that was acknowledged: text that only its request and
-// what is stored of it have, and the folder of data that it is stored in.
+// syncWrite is an acknowledged write. marker is a string that occurs only in its request and its
+// stored data, and folder is the subdirectory of the data directory in which it is stored.
 type syncWrite struct{ marker, folder string }
 
 // makeWrites makes writes of each kind, one after the other.
@@ -156,8 +155,8 @@ func makeWrites(t *testing.T, p *proctest.Agent) []syncWrite {
 	return writes
 }
 
-// traceSystemCalls lets strace watch an agent. The returned function ends that
-// and returns what was written down.
+// traceSystemCalls attaches strace to an agent. The returned function stops strace, and returns the
+// trace.
 func traceSystemCalls(t *testing.T, p *proctest.Agent) (stop func() string) {
 	t.Helper()
 	program, err := exec.LookPath("strace")
@@ -203,7 +202,8 @@ func traceSystemCalls(t *testing.T, p *proctest.Agent) (stop func() string) {
 	}
 }
 
-// systemCall is one system call on a file. The numbers are lines of the trace.
+// systemCall is one traced system call on a file or socket. begins and comes are the numbers of the
+// trace lines at which the call started and returned.
 type systemCall struct {
 	name          string
 	file          string // a path, or the two ends of a connection
@@ -215,8 +215,8 @@ type systemCall struct {
 func (c *systemCall) syncs() bool  { return c.name == "fsync" || c.name == "fdatasync" }
 func (c *systemCall) writes() bool { return strings.Contains(c.name, "write") }
 
-// parseTrace reads what strace has written. A call during which another thread
-// did something is spread over two lines.
+// parseTrace parses the output of strace. strace splits a call over two lines if another thread
+// makes a call before it returns.
 func parseTrace(trace string) []*systemCall {
 	var calls []*systemCall
 	open := map[string]*systemCall{} // by thread
@@ -252,8 +252,8 @@ func parseTrace(trace string) []*systemCall {
 	return calls
 }
 
-// fileName cuts off what follows a file's name. That of a connection has a ">"
-// in it.
+// fileName returns the file name at the start of text, which is the rest of an strace line. It
+// cannot stop at the first ">", because the name of a TCP connection contains "->".
 func fileName(text string) string {
 	end := len(text)
 	for _, after := range []string{">, ", ">)", "> <unfinished"} {
@@ -264,7 +264,7 @@ func fileName(text string) string {
 	return text[:end]
 }
 
-// What can be missing.
+// These errors of syncedBeforeAnswer say which step is missing from a trace.
 var (
 	errNotArrived  = errors.New("the request never arrived")
 	errNotAnswered = errors.New("the request was not answered")
@@ -272,9 +272,9 @@ var (
 	errNotSynced   = errors.New("it was answered before the file was on the disk")
 )
 
-// syncedBeforeAnswer finds the request with a marker, and in between its arrival
-// and its answer a write of the marker to a file of a folder, and then a sync of
-// that file that succeeded.
+// syncedBeforeAnswer finds the request that contains marker. It returns an error unless, between
+// that request and its response, the agent wrote marker to a file in folder and then synced that
+// file successfully.
 func syncedBeforeAnswer(calls []*systemCall, marker, folder string) error {
 	index := slices.IndexFunc(calls, func(c *systemCall) bool {
 		return c.name == "read" && strings.HasPrefix(c.file, "TCP") && strings.Contains(c.text, marker)
@@ -308,7 +308,7 @@ func syncedBeforeAnswer(calls []*systemCall, marker, folder string) error {
 	return errNotStored
 }
 
-// The traces are cut from real ones.
+// TestSyncedBeforeAnswer tests the trace checker itself, with excerpts of real traces.
 func TestSyncedBeforeAnswer(t *testing.T) {
 	const (
 		request   = `7 read(14<TCP:[127.0.0.1:1->127.0.0.1:2]>, "PUT /v1/kv/abc HTTP/1.1\r\n", 4096) = 24`

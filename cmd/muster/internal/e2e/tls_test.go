@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// What "tls bootstrap" writes is all that an agent needs, wherever it is copied to.
+// The directory that "tls bootstrap" writes for an agent has everything that the agent needs, and
+// still works after it is moved.
 func TestE2EBootstrappedAgent(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

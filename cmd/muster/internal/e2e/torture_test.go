@@ -24,9 +24,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// How long and from where the agent is killed over and over. The variables of
-// the environment stand in for flags where a test is not run by hand; they are
-// read before TestMain takes them away.
+// These flags set the duration, number of rounds and random seed of TestTorture. Environment
+// variables supply defaults for automated runs, and are read before TestMain clears them.
 var (
 	torture       = flag.Duration("torture", 0, "how long TestTorture kills agents, at least; it never kills fewer than its rounds")
 	tortureSeed   = flag.Uint64("torture.seed", numberFrom("MUSTER_TORTURE_SEED"), "where TestTorture begins; 0 takes MUSTER_TEST_SEED")
@@ -51,7 +50,7 @@ const (
 	snapshotLimit = 30 * time.Second
 )
 
-// moment is when an agent is killed.
+// moment is the kind of activity during which an agent is killed.
 type moment int
 
 const (
@@ -66,13 +65,15 @@ type round struct {
 	busy   bool // it takes snapshots all the time
 }
 
-// tortureCycle is gone through again and again. A third of the kills is inside
-// of a snapshot or a replay, and before a replay the log grows.
+// tortureCycle is the sequence of rounds that TestTorture repeats. A third of the kills happen
+// during a snapshot or a log replay. The rounds before a replay take no snapshots, so that the log
+// grows.
 var tortureCycle = []round{
 	{amidWrites, false}, {inReplay, false}, {amidWrites, true}, {inSnapshot, true}, {amidWrites, true}, {amidWrites, false},
 }
 
-// missedCycle makes up for kills that came too late to be inside.
+// missedCycle has the extra rounds that run if too many kills missed the snapshot or log replay
+// that they aimed at.
 var missedCycle = []round{{inReplay, false}, {inSnapshot, true}}
 
 // busySnapshots makes the agent take a snapshot after a handful of writes, and
@@ -83,9 +84,9 @@ raft_snapshot_interval = "5ms"
 raft_trailing_logs = 8
 `
 
-// An agent that is killed in the middle of writes, of snapshots and of replays
-// leads again by itself, and has all that it ever acknowledged, nothing by half,
-// and nothing that was never written. The index never falls.
+// TestTorture kills a server during writes, snapshots and log replays. After each restart, the
+// server must become the leader without help, and have every acknowledged write. It must have no
+// partial write and no data that was never written, and its index must never decrease.
 func TestTorture(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -123,7 +124,7 @@ func TestTorture(t *testing.T) {
 	v.report(t)
 }
 
-// victim is an agent that is killed, and what is known of its past lives.
+// victim is the agent that TestTorture kills, with what the test has recorded of its previous runs.
 type victim struct {
 	settings *proctest.Config
 	random   *rand.Rand
@@ -138,7 +139,7 @@ type victim struct {
 	fewest    int // writes under way at a kill
 }
 
-// round starts the agent, has it checked, and kills it.
+// round starts the agent, checks its data, and kills it at the moment that r specifies.
 func (v *victim) round(t *testing.T, r round) {
 	t.Helper()
 	v.settings.HCL = ""
@@ -183,7 +184,8 @@ func (v *victim) start(t *testing.T) *proctest.Agent {
 	return p
 }
 
-// killAtStart kills an agent that has hardly begun.
+// killAtStart starts the agent, and kills it at a random time before it is expected to accept
+// connections.
 func (v *victim) killAtStart(t *testing.T) {
 	t.Helper()
 	p := launch(t, v.settings)
@@ -192,7 +194,7 @@ func (v *victim) killAtStart(t *testing.T) {
 	v.early++
 }
 
-// killInReplay kills an agent that reads its log, with writes waiting for it.
+// killInReplay starts the agent, and kills it while it replays its Raft log and writes are waiting.
 func (v *victim) killInReplay(t *testing.T) {
 	t.Helper()
 	p := launch(t, v.settings)
@@ -205,7 +207,8 @@ func (v *victim) killInReplay(t *testing.T) {
 	}
 }
 
-// awaitBound waits until the agent takes connections. It answers them later.
+// awaitBound waits until the agent accepts TCP connections, which is before it responds to
+// requests.
 func awaitBound(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	eventually(t, readyLimit, "the agent takes connections", func(ctx context.Context) error {
@@ -217,14 +220,14 @@ func awaitBound(t *testing.T, p *proctest.Agent) {
 	})
 }
 
-// unfinishedSnapshots are the folders of snapshots that are being written.
+// unfinishedSnapshots returns the directories of the snapshots that are being written.
 func unfinishedSnapshots(s *proctest.Config) []string {
 	names, _ := filepath.Glob(filepath.Join(s.DataDir(), "raft", "snapshots", "*.tmp")) // the pattern is right
 	return names
 }
 
-// awaitSnapshot returns when a snapshot is being written. It looks without a
-// pause: writing one takes a few milliseconds.
+// awaitSnapshot waits until a snapshot is being written. It polls without sleeping, because writing
+// a snapshot takes only a few milliseconds.
 func awaitSnapshot(t *testing.T, s *proctest.Config) {
 	t.Helper()
 	for deadline := time.Now().Add(snapshotLimit); len(unfinishedSnapshots(s)) == 0; runtime.Gosched() {
@@ -235,7 +238,7 @@ func awaitSnapshot(t *testing.T, s *proctest.Config) {
 	}
 }
 
-// writing is a group of writers at work.
+// writing is the shared state of a group of running writers.
 type writing struct {
 	killed   atomic.Bool
 	inFlight atomic.Int64
@@ -263,7 +266,8 @@ func (v *victim) startWriters(t *testing.T, p *proctest.Agent) *writing {
 	return w
 }
 
-// kill kills the agent while enough writes are under way.
+// kill waits until at least tortureInFlight writes are in progress or a timeout passes, and then
+// kills the agent.
 func (v *victim) kill(t *testing.T, p *proctest.Agent, w *writing) {
 	t.Helper()
 	deadline := time.Now().Add(settleLimit)
@@ -278,7 +282,8 @@ func (v *victim) kill(t *testing.T, p *proctest.Agent, w *writing) {
 	v.kills++
 }
 
-// check holds what the agent has against what the writers know.
+// check compares the agent's data with the writers' records, and checks that its index has not
+// decreased.
 func (v *victim) check(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	has := readAll(t, p)
@@ -293,7 +298,7 @@ func (v *victim) check(t *testing.T, p *proctest.Agent) {
 	checkSynced(t, p)
 }
 
-// report says what there was.
+// report logs statistics of the acknowledged writes and the kills.
 func (v *victim) report(t *testing.T) {
 	t.Helper()
 	total, parts := 0, map[string]int{}

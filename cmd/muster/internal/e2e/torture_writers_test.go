@@ -19,7 +19,7 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// Kinds of writers, which are prefixes of the names that they write, too.
+// These are the kinds of writer. Each kind is also the prefix of the names that its writers use.
 const (
 	kindKey    = "keys"    // of the key-value store: put, overwritten, deleted
 	kindChain  = "chains"  // steps of check-and-set
@@ -28,7 +28,7 @@ const (
 	metaName   = "version" // of the metadata that holds the version
 )
 
-// writer writes, and knows what must be there.
+// writer sends writes to the agent, and records which data the agent must have as a result.
 type writer interface {
 	name() string
 	kind() string
@@ -40,7 +40,7 @@ type writer interface {
 	acknowledged() int
 }
 
-// newWriters are those of one test.
+// newWriters returns the writers for one run of TestTorture.
 func newWriters(seed uint64) []writer {
 	var all []writer
 	add := func(kind string, number int, put func(*api.Client, string, int) error) {
@@ -63,15 +63,15 @@ func newWriters(seed uint64) []writer {
 	return all
 }
 
-// fate is what is known of a name: the version that was acknowledged last, and
-// those that were sent since and may be there as well. Version 0 is that there
-// is nothing.
+// fate records the versions that a name may have: the last acknowledged version, and any later
+// versions that were sent without a response. Version 0 means that the name does not exist.
 type fate struct {
 	known int
 	maybe []int
 }
 
-// versions writes names of its own, each in one version after the other.
+// versions is a writer that has its own set of names, and writes increasing version numbers to
+// them.
 type versions struct {
 	prefix string
 	number int
@@ -87,7 +87,7 @@ func (v *versions) name() string      { return fmt.Sprintf("%s/%d", v.prefix, v.
 func (v *versions) kind() string      { return v.prefix }
 func (v *versions) acknowledged() int { return v.count }
 
-// write makes a new name most of the time, and else changes or removes one.
+// write usually creates a new name, and otherwise updates or deletes an existing one.
 func (v *versions) write(client *api.Client) error {
 	v.last++
 	version, name := v.last, fmt.Sprintf("%s/%d/%d", v.prefix, v.number, len(v.names))
@@ -114,8 +114,8 @@ func (v *versions) write(client *api.Client) error {
 	return nil
 }
 
-// check finds each name in a version that it may have, and takes that for known
-// from here on.
+// check verifies that each name has a version that its fate allows, and records the version found
+// as the known one.
 func (v *versions) check(t *testing.T, has *holdings) {
 	t.Helper()
 	for name, f := range v.fates {
@@ -127,7 +127,8 @@ func (v *versions) check(t *testing.T, has *holdings) {
 	}
 }
 
-// content is the value of a key in a version: unique, and now and then large.
+// content returns the value for a version of a key. Each value is unique, and about one in a
+// hundred is large.
 func content(name string, version int) string {
 	sum := fnv.New32a()
 	fmt.Fprintf(sum, "%s@%d", name, version)
@@ -147,7 +148,9 @@ func putKey(client *api.Client, name string, version int) error {
 	return err
 }
 
-// Each part of a registration says which version it is of.
+// putLocal registers a version of an instance with the agent, or deregisters the instance if
+// version is 0. Each part of the registration contains the version, so that a partial write can be
+// detected.
 func putLocal(client *api.Client, name string, version int) error {
 	if version == 0 {
 		return client.Agent().ServiceDeregister(name)
@@ -179,8 +182,8 @@ func putRemote(client *api.Client, name string, version int) error {
 	return err
 }
 
-// chain is a key that two writers change step by step, each by check-and-set on
-// the value that it saw. So each value has one before it.
+// chain is a key that two writers update with check-and-set, each based on the value that it last
+// read. Every value therefore has exactly one predecessor.
 type chain struct {
 	key string
 
@@ -226,8 +229,8 @@ func (l *link) write(client *api.Client) error {
 	return err
 }
 
-// check walks from the value that is there back to the first one: every step
-// that was acknowledged must be on the way.
+// check follows the predecessors from the key's current value back to its first value. Every
+// acknowledged value must be on that path.
 func (l *link) check(t *testing.T, has *holdings) {
 	t.Helper()
 	way := map[string]bool{}
@@ -245,8 +248,8 @@ func (l *link) check(t *testing.T, has *holdings) {
 	}
 }
 
-// writersClient is a client for all writers of one life of the agent, which
-// counts the writes that are under way.
+// writersClient returns the API client that all writers share during one run of the agent. It
+// counts the writes in progress in inFlight.
 func writersClient(t *testing.T, s *proctest.Config, inFlight *atomic.Int64) *api.Client {
 	t.Helper()
 	transport := &http.Transport{MaxIdleConnsPerHost: 64}
@@ -261,14 +264,14 @@ func writersClient(t *testing.T, s *proctest.Config, inFlight *atomic.Int64) *ap
 	return client
 }
 
-// countWrites counts the requests that write from their beginning to the
-// beginning of their answer.
+// countWrites is an http.RoundTripper that counts the write requests that are waiting for their
+// response headers.
 type countWrites struct {
 	http.RoundTripper
 	inFlight *atomic.Int64
 }
 
-// RoundTrip passes a request on.
+// RoundTrip sends the request, and counts it as in progress unless it is a GET.
 func (c countWrites) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodGet {
 		c.inFlight.Add(1)
@@ -277,14 +280,15 @@ func (c countWrites) RoundTrip(r *http.Request) (*http.Response, error) {
 	return c.RoundTripper.RoundTrip(r)
 }
 
-// holdings is all that an agent has of what the writers wrote.
+// holdings is the writers' data as it was read back from an agent.
 type holdings struct {
 	index    uint64
 	versions map[string]int // of keys, of local instances, of remote nodes
 	chains   map[string]string
 }
 
-// readAll reads everything, and fails the test for what is there by half.
+// readAll reads all the writers' data from the agent, and fails the test if it finds a partial
+// write.
 func readAll(t *testing.T, p *proctest.Agent) *holdings {
 	t.Helper()
 	has := &holdings{versions: map[string]int{}, chains: map[string]string{}}
@@ -324,7 +328,7 @@ func versionOf(t *testing.T, name, text string) int {
 	return version
 }
 
-// localVersions are the instances that the agent itself has.
+// localVersions returns the version of each instance in the agent's local state, by ID.
 func localVersions(t *testing.T, p *proctest.Agent) map[string]int {
 	t.Helper()
 	services, err := p.Client.Agent().Services()
@@ -353,7 +357,8 @@ func localVersions(t *testing.T, p *proctest.Agent) map[string]int {
 	return found
 }
 
-// catalogVersions are the instances of a service in the catalog, whole ones.
+// catalogVersions returns the version of each instance of a service in the catalog. It fails the
+// test if an instance is incomplete.
 func catalogVersions(t *testing.T, p *proctest.Agent, service string) map[string]int {
 	t.Helper()
 	found, err := instanceVersions(p, service)
@@ -394,7 +399,7 @@ func instanceVersions(p *proctest.Agent, service string) (map[string]int, error)
 	return found, nil
 }
 
-// checkLonely finds nodes and checks in the catalog without an instance.
+// checkLonely fails the test if the catalog has a writer's node or check without its instance.
 func (h *holdings) checkLonely(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	nodes, _, err := p.Client.Catalog().Nodes(nil)
@@ -417,7 +422,7 @@ func (h *holdings) checkLonely(t *testing.T, p *proctest.Agent) {
 	}
 }
 
-// checkStrangers finds what nobody wrote.
+// checkStrangers fails the test if the agent has a name that no writer wrote.
 func (h *holdings) checkStrangers(t *testing.T, writers []writer) {
 	t.Helper()
 	written := map[string]bool{}

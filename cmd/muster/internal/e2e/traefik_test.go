@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// Traefik with the configuration of the manual follows the catalog, and routers and services
-// that are kept in keys.
+// With the manual's configuration, Traefik picks up changes in the catalog, and in the routers and
+// services that are stored in the KV store.
 func TestE2ETraefik(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -79,8 +79,8 @@ func testTraefik(t *testing.T, s *proctest.Config) {
 	answers("an instance that is well again gets its share", "web.example.com", weights{"one": 1, "two": 1})
 }
 
-// askHost sends a proxy a request for a host, and returns the name of the instance that
-// answers, or the status of another answer.
+// askHost sends a request with the given Host header to a proxy. It returns the name of the
+// instance that responded, or the HTTP status if the request did not succeed.
 func askHost(ctx context.Context, client *http.Client, proxy, host string) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+proxy, nil)
 	if err != nil {

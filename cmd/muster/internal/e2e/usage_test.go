@@ -15,7 +15,7 @@ import (
 // on every platform.
 const clockTick = 10 * time.Millisecond
 
-// usage is what a process takes of the machine.
+// usage is the memory and CPU time that a process uses.
 type usage struct {
 	resident  int // bytes, with the mapped pages of files
 	anonymous int // bytes of the process's own
@@ -23,7 +23,8 @@ type usage struct {
 	cpu       time.Duration
 }
 
-// usageOf reads /proc; elsewhere than on Linux the test is skipped.
+// usageOf reads the resource usage of a process from /proc. It skips the test on systems other than
+// Linux.
 func usageOf(t testing.TB, pid int) usage {
 	t.Helper()
 	platformtest.RequireLinux(t, "/proc")

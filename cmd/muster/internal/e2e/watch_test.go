@@ -19,8 +19,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// Watches in a file and the command tell each change once, with the rights of their token,
-// while the agent is reloaded and restarted.
+// Watches in a configuration file and "muster watch" report each change once, and only what their
+// token may read, even while the agent is reloaded and restarted.
 func TestE2EWatch(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// An instance goes through what keeps people awake, and why says so each time as
-// DNS has it.
+// TestE2EWhy puts an instance through common failures, and checks each time that the explanation of
+// "muster why" agrees with DNS.
 func TestE2EWhy(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -28,8 +28,8 @@ func grpcExample(t *testing.T) string {
 	return proctest.Build(t, "example", sourceTop, "./api/xds/example")
 }
 
-// Unmodified gRPC clients follow a canary and a drain without a failed call, while the leader is
-// killed.
+// Unmodified gRPC clients send a canary its share of the calls and stop using a drained instance.
+// No call fails, although the leader is killed meanwhile.
 func TestE2EXDS(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -104,7 +104,8 @@ func startGRPCServer(t *testing.T) *net.TCPAddr {
 	return address
 }
 
-// startCalls keeps a client calling. It reads the number of calls from its standard input.
+// startCalls starts a gRPC client program and keeps it making calls. The program reads the number
+// of calls to make from its standard input.
 func startCalls(t *testing.T, client *exec.Cmd, canary string) *canaryLoad {
 	in, _ := client.StdinPipe()
 	out, _ := client.StdoutPipe()

@@ -45,7 +45,8 @@ func TestZooKeeperProcessFaults(t *testing.T) {
 	})
 }
 
-// ZooKeeper's guarantees hold while servers lose each other but keep their clients.
+// ZooKeeper's guarantees hold while servers are partitioned from each other, but remain reachable
+// by their clients.
 func TestZooKeeperPartitions(t *testing.T) {
 	requireZooKeeperFlag(t)
 	t.Parallel()
@@ -151,7 +152,8 @@ func (x *zooKeeperTrial) awaitHolder(addresses []string) {
 
 func (x *zooKeeperTrial) awaitWrites(addresses []string) { x.expectWrites(addresses, 20)() }
 
-// expectWrites begins to count the writes for which the returned function waits.
+// expectWrites returns a function that waits until the agent at each address has acknowledged count
+// more writes, counted from the call of expectWrites.
 func (x *zooKeeperTrial) expectWrites(addresses []string, count int) (await func()) {
 	want := map[string]int{}
 	for _, address := range addresses {

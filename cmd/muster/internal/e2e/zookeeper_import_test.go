@@ -165,7 +165,8 @@ func TestZooKeeperBridgeFromCurator(t *testing.T) {
 	run("Deleted", "bridge", "delete", "spring")
 }
 
-// A Curator application keeps its lead and its cache while a subtree is imported beside it.
+// A Curator application keeps its leadership and its cache while another subtree is imported into
+// the same store.
 func TestZooKeeperImportBesideCurator(t *testing.T) {
 	requireZooKeeperFlag(t)
 	t.Parallel()
