@@ -40,7 +40,7 @@ func fill(t *testing.T, v reflect.Value) {
 	}
 }
 
-// eachField calls f for each field of the struct v, and of structs in it.
+// eachField calls f for each field of the struct v, descending into nested structs.
 func eachField(v reflect.Value, path string, f func(path string, field reflect.Value)) {
 	for i := range v.NumField() {
 		name, field := path+v.Type().Field(i).Name, v.Field(i)
@@ -52,8 +52,9 @@ func eachField(v reflect.Value, path string, f func(path string, field reflect.V
 	}
 }
 
-// checkEqual sets each field of an empty row alone, and clears each field of a
-// full row alone: the two must differ, but for the indexes.
+// checkEqual checks that equal compares every field of T except the indexes. It sets one field at a
+// time in an empty row, and clears one field at a time in a full row. Each changed row must differ
+// from the original.
 func checkEqual[T any](t *testing.T, equal func(a, b *T) bool) {
 	t.Helper()
 	var full T

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// naive is a catalog of Go maps, without any index row.
+// naive is a simple model of the catalog, made of Go maps without secondary indexes.
 type naive struct {
 	nodes    map[string]catalog.Node    // by name in lower case
 	services map[string]catalog.Service // by node in lower case, a slash and ID
@@ -61,7 +61,7 @@ func (n naive) on(node string) []string {
 	return ids
 }
 
-// instances returns those of a service, or of all if it is empty, in order.
+// instances returns the sorted instances of a service, or of all services if service is empty.
 func (n naive) instances(service string) []catalog.Instance {
 	var out []catalog.Instance
 	for _, s := range n.services {
@@ -85,7 +85,7 @@ var (
 
 func pick[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
 
-// anyCase gives a name in one of the ways in which it may be written.
+// anyCase returns name, sometimes converted to upper case.
 func anyCase(r *rand.Rand, name string) string {
 	if r.IntN(4) == 0 {
 		return strings.ToUpper(name)
@@ -93,9 +93,9 @@ func anyCase(r *rand.Rand, name string) string {
 	return name
 }
 
-// randomOp returns a change that respects what callers promise: an instance's
-// node exists, a node that goes has none, and no two nodes have one ID. It makes
-// the change in the naive catalog at once.
+// randomOp returns a random change, and immediately applies it to the model n. The change respects
+// the table's preconditions: an instance's node exists, a deleted node has no instances, and node
+// IDs are unique.
 func randomOp(r *rand.Rand, n naive, index uint64) (string, op) {
 	node := anyCase(r, pick(r, modelNodes))
 	_, there := n.nodes[strings.ToLower(node)]
@@ -129,9 +129,9 @@ func randomOp(r *rand.Rand, n naive, index uint64) (string, op) {
 	}
 }
 
-// TestModel drives a table with random changes beside a naive catalog: all reads
-// are answered alike, no index falls, the index of a read is that of the change
-// exactly when its answer changed, and its reader is woken then.
+// TestModel applies random changes to a table and to a simple model. Both must give the same result
+// for every query, and no query's index may decrease. A query's index must become the index of a
+// change exactly when its result changes, and its watch must then fire.
 func TestModel(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -190,8 +190,8 @@ func runModel(t *testing.T, r *rand.Rand, steps int) {
 	}
 }
 
-// reading is a query with its answer before and after a change. What is there
-// has an index of its own, which nothing else moves.
+// reading is a query with its results before and after a change. If the queried object exists (the
+// field there), it has its own last-modified index, which unrelated changes must not raise.
 type reading struct {
 	name          string
 	before, after any
@@ -308,9 +308,9 @@ func checkIDs(t *testing.T, tx *catalog.Txn, n naive) {
 	}
 }
 
-// checkReplay makes the table anew, from its rows as a snapshot does and from
-// the changed rows as a history does, and compares every row, what is derived
-// from them, and the sum.
+// checkReplay rebuilds the table twice: from all its rows, as a snapshot restore does, and from the
+// changed rows, as a point-in-time read does. It compares the rows, the data derived from them, and
+// the checksum with the original.
 func checkReplay(t *testing.T, before, table catalog.Table, j *mvcc.Journal, sum mvcc.Sum) {
 	t.Helper()
 	restored := catalog.NewTable().Txn(newJournal(), 0)

@@ -125,13 +125,14 @@ func TestWeights(t *testing.T) {
 	}
 }
 
-// nestedProxy is a proxy's definition of so many lists and one object in each
-// other.
+// nestedProxy returns a JSON proxy definition with the given nesting depth: one object that
+// contains nested arrays.
 func nestedProxy(depth int) []byte {
 	return []byte(`{"Config":` + strings.Repeat("[", depth-1) + strings.Repeat("]", depth-1) + "}")
 }
 
-// What cannot be written any more can still be read and removed.
+// An instance with an out-of-range port can no longer be written, but can still be read and
+// deleted.
 func TestOperationsOnPortsThatThereCannotBe(t *testing.T) {
 	for verb, want := range map[catalog.Verb]string{
 		catalog.VerbGet: "", catalog.VerbDelete: "", catalog.VerbDeleteCAS: "",

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// encode writes a row so that unequal rows differ.
+// encode appends an encoding of row to dst. Different rows have different encodings.
 func encode(dst []byte, row any) []byte {
 	b, err := json.Marshal(row)
 	if err != nil {
@@ -25,10 +25,11 @@ func encode(dst []byte, row any) []byte {
 
 func newJournal() *mvcc.Journal { return &mvcc.Journal{Encode: encode} }
 
-// op is one thing that a transaction does.
+// op is one operation in a transaction.
 type op func(*catalog.Txn)
 
-// step carries out ops at one index, and wakes who has to be woken.
+// step applies ops in one transaction at index, notifies the affected watches, and returns the new
+// table.
 func step(t catalog.Table, index uint64, ops ...op) catalog.Table {
 	tx := t.Txn(newJournal(), index)
 	for _, do := range ops {
@@ -39,7 +40,7 @@ func step(t catalog.Table, index uint64, ops ...op) catalog.Table {
 	return next
 }
 
-// after returns the table after ops at the indexes 1, 2, and so on.
+// after returns a new table to which ops were applied at the indexes 1, 2, and so on.
 func after(ops ...op) catalog.Table {
 	t := catalog.NewTable()
 	for i, do := range ops {
@@ -60,7 +61,7 @@ func nodeMeta(name string, meta map[string]string) op {
 	return func(tx *catalog.Txn) { tx.SetNode(catalog.Node{Name: name, Address: "10.0.0.1", Meta: meta}) }
 }
 
-// service sets an instance with its tags.
+// service returns an op that registers an instance with the given tags.
 func service(node, id, name string, tags ...string) op {
 	return func(tx *catalog.Txn) { tx.SetService(catalog.Service{Node: node, ID: id, Name: name, Tags: tags}) }
 }
@@ -73,7 +74,7 @@ func serviceAt(node, id, name, address string) op {
 
 func noService(node, id string) op { return func(tx *catalog.Txn) { tx.DeleteService(node, id) } }
 
-// noNode removes a node after its instances.
+// noNode returns an op that deletes a node's instances, and then the node.
 func noNode(name string) op {
 	return func(tx *catalog.Txn) {
 		for _, s := range tx.ServicesOn(name) {
@@ -85,8 +86,8 @@ func noNode(name string) op {
 
 func touch(service string) op { return func(tx *catalog.Txn) { tx.TouchService(service) } }
 
-// read answers a query in short, as "nodes", "services", "all", "service web",
-// "node n1", "detail n1" or "address 10.0.0.1".
+// read runs a query, and returns a short text of its result, and its index. The query is written
+// like "nodes", "services", "all", "service web", "node n1", "detail n1" or "address 10.0.0.1".
 func read(t catalog.Table, query string, w *mvcc.Watch) (string, uint64) {
 	kind, name, _ := strings.Cut(query, " ")
 	switch kind {
@@ -208,7 +209,7 @@ func TestLookups(t *testing.T) {
 	}
 }
 
-// TestEmptyAnswers are lists, never nil, and their index is never zero.
+// Queries of an empty table return empty results instead of nil, and an index above zero.
 func TestEmptyAnswers(t *testing.T) {
 	table := catalog.NewTable()
 	nodes, a := table.Nodes(&catalog.Nodes{}, nil)
@@ -277,7 +278,7 @@ func TestTagsAndMeta(t *testing.T) {
 	}
 }
 
-// TestIndexes has the index of reads after a few changes.
+// TestIndexes checks the index that each query returns after a sequence of changes.
 func TestIndexes(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -325,7 +326,7 @@ func TestIndexes(t *testing.T) {
 	}
 }
 
-// TestRowIndexes has the create and modify indexes of rows.
+// TestRowIndexes checks the CreateIndex and ModifyIndex of rows.
 func TestRowIndexes(t *testing.T) {
 	table := after(node("n1", "a"), service("n1", "w", "web"), node("N1", "a"), service("N1", "w", "api"), node("N1", "a"), service("N1", "w", "api"))
 	d, _ := table.NodeServices(&catalog.NodeServices{Node: "n1"}, nil)
@@ -384,13 +385,13 @@ func TestNodeIDs(t *testing.T) {
 	}
 }
 
-// woken reports whether w has something to wake for. It needs the time of
-// synctest, in which the timer passes only when nothing else can happen.
+// woken reports whether the watch w has fired. It must run in a synctest bubble, where the timer
+// expires only when all goroutines are blocked.
 func woken(t *testing.T, w *mvcc.Watch) bool {
 	return w.Wait(t.Context(), time.After(time.Second))
 }
 
-// TestWakes has who is woken by a change.
+// TestWakes checks which blocking queries each change wakes.
 func TestWakes(t *testing.T) {
 	given := []op{
 		nodeID("n1", "aa00"+uuid[4:]), nodeID("n2", "ab00"+uuid[4:]),
@@ -466,8 +467,8 @@ func TestDroppedTxn(t *testing.T) {
 	})
 }
 
-// Instances hold one copy of the metadata and tags that they have in common with
-// the first of their service, and no others.
+// An instance shares the memory of its metadata or tags with the first instance of its service if
+// they are equal, and only then.
 func TestInstancesShare(t *testing.T) {
 	instance := func(id, version string, tags ...string) op {
 		return func(tx *catalog.Txn) {

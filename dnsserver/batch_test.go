@@ -70,7 +70,7 @@ func (c *memoryCatalog) TryRead(o mvcc.ReadOptions, q any) (any, mvcc.Meta, bool
 	return value, meta, err == nil
 }
 
-// effects counts the lasting effects of queries.
+// effects counts the side effects of queries, such as metrics and recorded consumers.
 type effects struct {
 	consumer.Recorder
 	measured, consumers, failed, stale, limited atomic.Int64
@@ -91,7 +91,9 @@ func (e *effects) String() string {
 		e.measured.Load(), e.consumers.Load(), e.failed.Load(), e.stale.Load(), e.limited.Load())
 }
 
-// respondInTwoSteps answers a query as a reader and a worker do.
+// respondInTwoSteps answers a query as the UDP server does. It first attempts the query without
+// blocking, as the goroutine that reads the socket does. If the query is postponed, it answers it
+// again as a worker goroutine does.
 func respondInTwoSteps(s *Server, query []byte) (reply []byte, postponed bool) {
 	client := netip.MustParseAddr("192.0.2.1")
 	batch := &batchContext{client: client}
@@ -105,8 +107,9 @@ func respondInTwoSteps(s *Server, query []byte) (reply []byte, postponed bool) {
 	return s.respond(ctx, query, nil, UDP, new(scratch)), true
 }
 
-// Only a query that is known to be quick is answered within its batch. Whether or not a query is
-// postponed, it gets the same reply and has the same effects as a query that is never attempted.
+// Only a query that is known not to block is answered within its batch of UDP packets. Other
+// queries are postponed to a worker. Either way, a query gets the same reply and has the same side
+// effects as one that goes directly to a worker.
 func TestWhichQueriesArePostponed(t *testing.T) {
 	recursor := startOther(t, "db.example.com. 0 IN A 192.0.2.7")
 	for _, tc := range []struct {
@@ -187,7 +190,9 @@ func packedQuery(t testing.TB, id uint16, name, qtype string) []byte {
 	return packed
 }
 
-// Code that knows nothing of batches cannot wait on the context of an attempt.
+// If a lookup tries to wait on its context while its query is attempted within a UDP batch, the
+// query is postponed to a worker. Code that is unaware of batches therefore cannot block a batch by
+// waiting on the context.
 func TestWaitingOnTheContextPostponesAQuery(t *testing.T) {
 	for name, wait := range map[string]func(context.Context){
 		"Done": func(ctx context.Context) { <-ctx.Done() },

@@ -14,8 +14,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// otherServer is a DNS server on loopback that knows the given records, in the form of
-// zone files. Of other names it says that they do not exist.
+// otherServer is an upstream DNS server on loopback that serves records given in zone file syntax.
+// It answers NXDOMAIN for other names.
 type otherServer struct {
 	address netip.AddrPort
 	asked   atomic.Int32
@@ -90,7 +90,7 @@ func startOther(t testing.TB, records ...string) *otherServer {
 	return o
 }
 
-// forwarding has a server ask others.
+// forwarding returns an option that makes the given servers the recursors.
 func forwarding(others ...*otherServer) func(*Config) {
 	return func(c *Config) {
 		c.Settings.RecursorTimeout = time.Minute
@@ -136,7 +136,7 @@ func TestForwarding(t *testing.T) {
 	}
 }
 
-// An explanation says of which names other servers are asked, and asks none.
+// Explain reports which names would be forwarded to the recursors, without querying them.
 func TestExplainForwarding(t *testing.T) {
 	other := startOther(t)
 	s := newServer(t, vectorLookup(), forwarding(other))
@@ -152,7 +152,7 @@ func TestExplainForwarding(t *testing.T) {
 	}
 }
 
-// Clients that cannot read compressed names get none, whoever answers.
+// If compression is disabled, replies from recursors are also sent without name compression.
 func TestForwardingWithoutCompression(t *testing.T) {
 	other := startOther(t, "www.example.com. 60 IN A 192.0.2.1")
 	s := newServer(t, vectorLookup(), forwarding(other))
@@ -176,8 +176,8 @@ func TestForwardingWithoutCompression(t *testing.T) {
 	}
 }
 
-// What a client says by EDNS goes on, and comes back, only as far as it is about the
-// question.
+// The server passes EDNS data between the client and a recursor only if the data concerns the
+// question itself. Options such as cookies are not passed on.
 func TestForwardingWithEDNS(t *testing.T) {
 	other := startOther(t, "www.example.com. 60 IN A 192.0.2.1")
 	s := newServer(t, vectorLookup(), forwarding(other))
@@ -244,7 +244,8 @@ func TestForwardingOnlyWhileThereAreRecursors(t *testing.T) {
 	}
 }
 
-// Host names of other domains are resolved for clients if that is possible.
+// If an instance's address is a host name in another domain, the server resolves it through the
+// recursors when it can.
 func TestAliasesToOtherDomains(t *testing.T) {
 	other := startOther(t, "api.example.com. 60 IN CNAME lb.example.com.", "lb.example.com. 60 IN A 192.0.2.1", "lb.example.com. 60 IN AAAA 2001:db8::1",
 		"host.example.com. 60 IN A 192.0.2.2")
@@ -277,7 +278,8 @@ func TestAliasesToOtherDomains(t *testing.T) {
 	}
 }
 
-// Names of other domains cannot take all the time that there is for local ones.
+// Forwarded queries that wait for an unresponsive recursor do not prevent the server from answering
+// local names.
 func TestSilentRecursorsDoNotHoldUpLocalNames(t *testing.T) {
 	other := startOther(t)
 	other.silent.Lock()

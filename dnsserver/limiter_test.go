@@ -64,7 +64,7 @@ func TestClientsAreLimited(t *testing.T) {
 	}
 }
 
-// However many addresses there are, only so many are remembered, and each second begins anew.
+// The limiter tracks at most maxLimitedClients addresses, and resets its counts every second.
 func TestLimiterIsBounded(t *testing.T) {
 	var l limiter
 	at := func(i uint32) netip.Addr {

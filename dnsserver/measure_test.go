@@ -25,7 +25,8 @@ func TestQueriesAreMeasuredByType(t *testing.T) {
 	}
 }
 
-// lagging is a lookup at a server that heard from the leader some time ago.
+// lagging is a Lookup whose results come from a server that last heard from the leader the given
+// time ago.
 type lagging struct {
 	Lookup
 	ago time.Duration

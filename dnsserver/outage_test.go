@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// outageLookup gives the results for nodes and services their own metadata. The node "cold" gets no response.
+// outageLookup is a Lookup that returns separate metadata for node results and service results. A
+// lookup of the node "cold" gets no response.
 type outageLookup struct{ node, service mvcc.Meta }
 
 func (l outageLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {

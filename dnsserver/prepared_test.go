@@ -15,8 +15,8 @@ import (
 	"github.com/muster-sd/muster/health/prepared"
 )
 
-// TestPreparedQueries asks for what some prepared queries find: two instances, of which the
-// second is nearer to the client 10.0.0.9.
+// TestPreparedQueries resolves the names of prepared queries. The queries find two instances, of
+// which the second is nearer to the client 10.0.0.9.
 func TestPreparedQueries(t *testing.T) {
 	a, b := &catalog.Node{Name: "a", Address: "10.0.0.1"}, &catalog.Node{Name: "b", Address: "10.0.0.2"}
 	web := []health.Entry{instance(a, catalog.Service{Name: "web", Port: 80}), instance(b, catalog.Service{Name: "web", Port: 81}, health.Critical)}

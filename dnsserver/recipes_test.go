@@ -35,8 +35,8 @@ func unusedPort(t *testing.T) string {
 	return port
 }
 
-// sample returns a file of configs with other addresses in place of its own, each of which it
-// has once.
+// sample returns the content of a file in the configs directory, with replacements. pairs
+// alternates old and new strings, and each old string must occur exactly once.
 func sample(t *testing.T, name string, pairs ...string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "configs", name))
@@ -51,7 +51,8 @@ func sample(t *testing.T, name string, pairs ...string) string {
 	return strings.NewReplacer(pairs...).Replace(string(text))
 }
 
-// TestRecipes runs other programs with the samples of configs, and has them find a service.
+// TestRecipes runs third-party programs with the sample files in the configs directory, and checks
+// that each resolves a service through Muster.
 func TestRecipes(t *testing.T) {
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "web") }))
 	t.Cleanup(web.Close)
@@ -174,8 +175,8 @@ include: %q
 	}
 }
 
-// tryProgram runs a program until it finds what it should, and returns what it said. It returns
-// an error if the program ends before, or does not find it within a minute.
+// tryProgram runs a program until finds returns nil, and returns the program's output. It returns
+// an error if the program exits first, or if finds does not succeed within a minute.
 func tryProgram(path string, arguments []string, finds func() error) (string, error) {
 	var said bytes.Buffer
 	command := exec.Command(path, arguments...)
@@ -200,8 +201,9 @@ func tryProgram(path string, arguments []string, finds func() error) (string, er
 	}
 }
 
-// TestResolvedRecipe reads the sample for systemd-resolved, which cannot run beside the one of
-// the machine: one section, whose keys resolved.conf(5) has.
+// TestResolvedRecipe checks that the sample for systemd-resolved has one section, with keys from
+// resolved.conf(5). It only reads the file, because a second systemd-resolved cannot run beside the
+// machine's own.
 func TestResolvedRecipe(t *testing.T) {
 	var lines []string
 	for line := range strings.Lines(sample(t, "resolved.conf")) {

@@ -17,8 +17,9 @@ import (
 	"github.com/miekg/dns"
 )
 
-// startResolver starts a program that answers DNS queries at a port of loopback, and waits
-// until it does. The arguments get the port. The test is skipped if the program is missing.
+// startResolver starts a DNS server program on a loopback port, and waits until it answers.
+// arguments returns the program's arguments for that port. The test is skipped if the program is
+// missing.
 func startResolver(t *testing.T, program string, arguments func(port string) []string) netip.AddrPort {
 	t.Helper()
 	path, err := exec.LookPath(program)
@@ -67,7 +68,8 @@ func freePort(t *testing.T) netip.AddrPort {
 	return netip.MustParseAddrPort(packets.LocalAddr().String())
 }
 
-// answers reports whether a program answers before it ends.
+// answers reports whether the DNS server at address answers a query within 30 seconds, and before
+// ended is closed.
 func answers(address netip.AddrPort, ended <-chan struct{}) bool {
 	client := &dns.Client{Timeout: 100 * time.Millisecond}
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
@@ -83,7 +85,7 @@ func answers(address netip.AddrPort, ended <-chan struct{}) bool {
 	return false
 }
 
-// startUnbound starts Unbound with records of its own. It asks nobody for others.
+// startUnbound starts Unbound with the given local records. It does not query other servers.
 func startUnbound(t *testing.T, records ...string) netip.AddrPort {
 	t.Helper()
 	folder := t.TempDir()
@@ -160,7 +162,8 @@ func TestUnboundThroughMuster(t *testing.T) {
 	}
 }
 
-// A machine's resolver that sends everything to Muster gets Muster's names and all others.
+// If dnsmasq forwards all queries to Muster, its clients can resolve both Muster's names and
+// external names.
 func TestDnsmasqInFrontOfMuster(t *testing.T) {
 	other := startOther(t, "www.example.com. 60 IN A 192.0.2.1")
 	muster := run(t, vectorLookup(), "127.0.0.1:0", forwarding(other))
@@ -174,7 +177,7 @@ func TestDnsmasqInFrontOfMuster(t *testing.T) {
 	}
 }
 
-// dnsmasq sends everything to Muster, and Muster to dnsmasq.
+// Muster detects a forwarding loop in which dnsmasq and Muster send all queries to each other.
 func TestLoopThroughDnsmasq(t *testing.T) {
 	address := freePort(t)
 	dnsmasq := startDnsmasq(t, address.String())
@@ -203,7 +206,7 @@ func TestLoopThroughDnsmasq(t *testing.T) {
 	}
 }
 
-// errorLines passes on the first line of a log.
+// errorLines is a log writer that sends the first line to the channel.
 type errorLines chan<- string
 
 func (l errorLines) Write(line []byte) (int, error) {

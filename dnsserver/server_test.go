@@ -212,7 +212,7 @@ func TestRunReportsASocketThatFails(t *testing.T) {
 	}
 }
 
-// There can be more slow lookups than idle goroutines.
+// Fast queries are still answered while slow lookups outnumber the idle worker goroutines.
 func TestSlowLookupsDoNotHoldUpOthers(t *testing.T) {
 	const slow = maxUDPQueries - 1
 	entered, leave := make(chan struct{}, slow), make(chan struct{})

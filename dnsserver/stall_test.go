@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// pipes is a listener of connections in memory.
+// pipes is a net.Listener for in-memory connections.
 type pipes chan net.Conn
 
 func (p pipes) Accept() (net.Conn, error) {
@@ -21,7 +21,8 @@ func (p pipes) Accept() (net.Conn, error) {
 func (p pipes) Close() error   { return nil }
 func (p pipes) Addr() net.Addr { return &net.TCPAddr{} }
 
-// Clients that stop in the middle lose their connection, so that others get one.
+// The server closes the connection of a TCP client that stalls during a query or reply, so that
+// other clients can connect.
 func TestStallingTCPClients(t *testing.T) {
 	query, err := question("web.service.consul", "A").Pack()
 	if err != nil {

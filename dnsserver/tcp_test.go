@@ -63,7 +63,8 @@ func TestPipelinedQueries(t *testing.T) {
 	}
 }
 
-// A stop answers the queries that are on their way over the connections that were accepted.
+// A stopping server still answers queries that arrive on accepted TCP connections within a grace
+// period.
 func TestStopReadsQueriesOnTheirWay(t *testing.T) {
 	for _, c := range []struct {
 		name     string

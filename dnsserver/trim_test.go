@@ -110,7 +110,8 @@ func checkFits(t *testing.T, request, reply *dns.Msg, transport Transport) {
 	}
 }
 
-// checkGlue checks that the additional addresses belong to the targets.
+// checkGlue checks that the A records in the additional section match the targets of the SRV
+// answers.
 func checkGlue(t *testing.T, reply *dns.Msg) {
 	t.Helper()
 	var targets, owners []string

@@ -121,7 +121,8 @@ func TestExportAndBatches(t *testing.T) {
 	}
 }
 
-// A field that Same ignores would never be replicated.
+// The Same methods must compare every field. A change to a field that they ignore would never be
+// replicated.
 func TestSameCoversEveryField(t *testing.T) {
 	everyFieldDiffers(t, (*acl.Policy).Same)
 	everyFieldDiffers(t, (*acl.Role).Same)

@@ -32,8 +32,8 @@ func newIssuer(tb testing.TB) *issuer {
 	return &issuer{key}
 }
 
-// method returns the command for an auth method that trusts the issuer, and that knows the
-// project and the groups of somebody.
+// method returns the command that creates an auth method. The method trusts the issuer's key, and
+// maps the project and groups claims.
 func (i *issuer) method(tb testing.TB, name string) *acl.SetAuthMethod {
 	tb.Helper()
 	public, err := x509.MarshalPKIXPublicKey(i.key.Public())
@@ -48,7 +48,8 @@ func (i *issuer) method(tb testing.TB, name string) *acl.SetAuthMethod {
 	return &acl.SetAuthMethod{Create: true, Method: acl.AuthMethod{Name: name, Type: login.TypeJWT, MaxTokenTTL: int64(time.Hour), Config: string(config)}}
 }
 
-// proof returns a JWT that is valid for a minute from the beginning of time.
+// proof returns a signed JWT with the given claims. By default, it expires one minute after the
+// Unix epoch.
 func (i *issuer) proof(tb testing.TB, claims jwt.MapClaims) acl.Secret {
 	tb.Helper()
 	all := jwt.MapClaims{"exp": 60}
@@ -135,7 +136,7 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-// The token of a login lives for as long as its method lets it, and no longer than that.
+// A token from a login is valid for as long as its auth method allows, and no longer.
 func TestLifeOfALogin(t *testing.T) {
 	ci, other := newIssuer(t), newIssuer(t)
 	s := newStore()
@@ -217,8 +218,8 @@ func TestRefusedMethodsAndRules(t *testing.T) {
 	}
 }
 
-// FuzzBinding fills in names with what somebody claims. Whatever that is, he gets what the
-// rule is about, or nothing.
+// FuzzBinding interpolates arbitrary JWT claims into a binding rule's name. Whatever the claims
+// contain, the login must get either the kind of identity that the rule grants, or nothing.
 func FuzzBinding(f *testing.F) {
 	ci := newIssuer(f)
 	f.Add("ci-${value.project}", "web", `value.project == "web"`)

@@ -31,7 +31,8 @@ func TestNamesOfResourcesAndAccess(t *testing.T) {
 	}
 }
 
-// TestBuiltinPolicies checks that they are valid and say what their names promise.
+// TestBuiltinPolicies checks that the built-in policies are valid, and grant the access that their
+// names suggest.
 func TestBuiltinPolicies(t *testing.T) {
 	for _, p := range acl.BuiltinPolicies() {
 		if err := p.Check(); err != nil {
@@ -136,7 +137,7 @@ func TestExpired(t *testing.T) {
 	}
 }
 
-// TestSecretsAreNotPrinted prints a token in every usual way.
+// A token's secret does not appear when the token is formatted with fmt or encoded as JSON.
 func TestSecretsAreNotPrinted(t *testing.T) {
 	token := acl.Token{Accessor: "public", Secret: "very secret"}
 	encoded, err := json.Marshal(&token)

@@ -75,8 +75,8 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
-// FuzzParse checks that no text causes a panic, and that rules are the same after they
-// were written as text.
+// FuzzParse checks that no input causes a panic, and that parsed rules are unchanged after being
+// formatted and parsed again.
 func FuzzParse(f *testing.F) {
 	for _, text := range []string{
 		`key "a" { policy = "write" } key_prefix "" { policy = "list" } operator = "read"`,
@@ -176,7 +176,8 @@ func TestStoredPoliciesLoad(t *testing.T) {
 	}
 }
 
-// Total allocation is an upper bound for the memory that parsing holds at any time.
+// TestParseWorstCases limits the memory that parsing the most expensive policies needs. It measures
+// total allocation, which is an upper bound for the memory in use at any time.
 func TestParseWorstCases(t *testing.T) {
 	for _, c := range []struct{ start, unit, end string }{
 		{"", "a=1,", ""},

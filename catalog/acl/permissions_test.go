@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// granted compiles policies, which are called p0, p1 and so on.
+// granted compiles the policy texts under the names p0, p1 and so on. open selects the default
+// policy "allow".
 func granted(tb testing.TB, open bool, policies ...string) *acl.Permissions {
 	tb.Helper()
 	grants := make([]acl.Grant, len(policies))

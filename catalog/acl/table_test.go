@@ -19,7 +19,7 @@ type store struct {
 
 func newStore() *store { return &store{Table: acl.NewTable()} }
 
-// apply carries out a command. A refused one changes nothing.
+// apply applies a command at the next index. If the command fails, the table is unchanged.
 func (s *store) apply(cmd any) error {
 	s.index++
 	x := s.Txn(&mvcc.Journal{Encode: func(b []byte, row any) []byte { return fmt.Appendf(b, "%v", row) }}, s.index)
@@ -131,7 +131,7 @@ func TestRefusedCommands(t *testing.T) {
 	}
 }
 
-// TestLinks follows a token whose policy and role are renamed and deleted.
+// TestLinks checks a token's links while its policy and role are renamed and deleted.
 func TestLinks(t *testing.T) {
 	s := newStore()
 	s.must(t, policy(1, "reader", `key_prefix "" { policy = "read" }`), policy(2, "writer", `key "a" { policy = "write" }`),
@@ -228,8 +228,8 @@ func TestAsker(t *testing.T) {
 	}
 }
 
-// TestUnreadableRules has a policy whose rules only a later version can read. A token must
-// not do more without them.
+// A token is rejected if one of its policies cannot be parsed, for example because a later version
+// wrote it. Ignoring the policy could give the token more permissions.
 func TestUnreadableRules(t *testing.T) {
 	s := newStore()
 	s.must(t, policy(1, "later", "key {"), token(2, "s", "later"))
@@ -346,8 +346,8 @@ func TestLists(t *testing.T) {
 	}
 }
 
-// TestReadersWake waits for a change of a token's policy, which changes what a reader of the
-// token sees.
+// Deleting a token's policy wakes a blocking query for the token, because the policy's link
+// disappears from the result.
 func TestReadersWake(t *testing.T) {
 	s := newStore()
 	s.must(t, policy(1, "a", ""), token(2, "s", "a"))

@@ -60,8 +60,8 @@ func serve(t testing.TB, handler dns.HandlerFunc) *upstream {
 
 func (u *upstream) answer(h dns.HandlerFunc) { u.handler.Store(&h) }
 
-// reply answers with a code and records in the form of zone files. A record of type SOA
-// goes into the authority section.
+// reply returns a handler that responds with rcode and the records, which are in zone file syntax.
+// An SOA record goes into the authority section.
 func reply(rcode int, records ...string) dns.HandlerFunc {
 	return func(w dns.ResponseWriter, r *dns.Msg) { w.WriteMsg(replyTo(r, rcode, records...)) }
 }
@@ -89,7 +89,7 @@ func replyTo(r *dns.Msg, rcode int, records ...string) *dns.Msg {
 // silent never answers.
 func silent(dns.ResponseWriter, *dns.Msg) {}
 
-// clock is a time that a test sets.
+// clock is a clock that a test can advance.
 type clock struct{ ahead atomic.Int64 }
 
 func (c *clock) now() time.Time          { return time.Unix(1700000000, c.ahead.Load()) }
@@ -108,7 +108,7 @@ func client(t testing.TB, timeout time.Duration, upstreams ...*upstream) (*Clien
 	return r, time
 }
 
-// about is the question for a name's addresses.
+// about returns a question for the A records of name.
 func about(name string) Question {
 	return Question{Name: name, Type: dns.TypeA, Class: dns.ClassINET, Flags: RecursionDesired}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// FuzzReply has a server answer anything. What clients are sent can be read, is about their
-// question, and fits.
+// FuzzReply makes an upstream server send arbitrary replies. The reply to the client must be
+// parsable, match the client's question, and fit the size limit.
 func FuzzReply(f *testing.F) {
 	query := new(dns.Msg).SetQuestion("www.example.com.", dns.TypeA)
 	for _, records := range [][]string{nil, {address}, {soa}, {address, other, soa},

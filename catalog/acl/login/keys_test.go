@@ -22,7 +22,8 @@ func jwks(keys ...crypto.PublicKey) string {
 	return string(must(json.Marshal(set)))
 }
 
-// answering returns an Ask with an answer for each URL, and the URLs that it was asked for.
+// answering returns an Ask function that serves answers by URL, and a pointer to the list of URLs
+// that were requested.
 func answering(answers map[string]string) (Ask, *[]string) {
 	asked := &[]string{}
 	return func(_ context.Context, q Question, _ time.Duration) ([]byte, error) {
