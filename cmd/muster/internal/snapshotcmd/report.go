@@ -41,7 +41,9 @@ func (t *restoreTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r.URL.RawQuery = query.Encode()
 	response, err := t.RoundTripper.RoundTrip(r)
 	if err == nil && response.StatusCode == http.StatusOK {
-		_ = json.NewDecoder(io.LimitReader(response.Body, maxReportBytes)).Decode(&t.report) // the restore succeeded even if the report is unreadable
+		// Ignore a decoding error, because the restore has succeeded even if its report is
+		// unreadable.
+		_ = json.NewDecoder(io.LimitReader(response.Body, maxReportBytes)).Decode(&t.report)
 	}
 	return response, err
 }
