@@ -36,7 +36,7 @@ type question struct {
 	net.Conn
 	in    *bufio.Reader
 	bytes []byte
-	reply []byte // of DNS
+	reply []byte // buffer for DNS replies
 }
 
 // asking opens askers connections to address, and assigns the encoded requests in texts to them in

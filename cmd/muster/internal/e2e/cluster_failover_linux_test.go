@@ -35,7 +35,7 @@ const (
 // times holds repeated measurements of one duration, and the goal for their median.
 type times struct {
 	name  string
-	goal  time.Duration // of the median
+	goal  time.Duration // target for the median
 	taken []time.Duration
 }
 

@@ -64,7 +64,7 @@ type course struct {
 	name             string
 	servers, clients int
 	extra            string
-	small            bool // its data is on small disks
+	small            bool // the servers' data is on small file systems
 	ordered          bool
 	faults           []fault
 }

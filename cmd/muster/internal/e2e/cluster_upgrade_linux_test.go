@@ -28,7 +28,7 @@ var upgradeTime = flag.Duration("upgrade", 0, "minimum duration of TestUpgrade f
 // These constants keep the load light. It runs for as long as the restarts take, and must leave CPU
 // time to the clusters of parallel subtests.
 const (
-	upgradeClients        = 1 // of HTTP, at each agent
+	upgradeClients        = 1 // HTTP clients per agent
 	upgradeEtcdPace       = 250 * time.Millisecond
 	upgradeZooKeeperPause = 250 * time.Millisecond
 	// upgradeProgress is how many operations of each protocol every agent must serve after a step.
@@ -43,8 +43,8 @@ type upgrade struct {
 	objects []objectSet // one for each mix of versions
 	next    string      // the binary of the other version
 	witness *witness
-	checks  map[*proctest.Agent]map[string]*api.AgentCheck // as they were before
-	told    int                                            // failures of clients that were looked at
+	checks  map[*proctest.Agent]map[string]*api.AgentCheck // each agent's checks before the upgrade
+	told    int                                            // number of client failures already examined
 
 	// These are used if the release has the etcd and ZooKeeper stores.
 	stores    map[*proctest.Agent]storePorts
@@ -73,8 +73,9 @@ type upgradeCourse struct {
 	// restored makes the cluster restore a snapshot through its log first. The etcd workload does not run
 	// then, because its model needs revisions that begin at 1.
 	restored bool
-	// repeats is set if the course only repeats another without its restore. It runs for the latest release, and for
-	// those that cannot restore through the log.
+	// repeats is set if the course is the same as another one, but without the snapshot restore.
+	// Such a course runs only for the latest release, and for releases that cannot restore through
+	// the Raft log.
 	repeats bool
 	run     func(t *testing.T, u *upgrade)
 }

@@ -34,7 +34,7 @@ type witness struct {
 
 	mu     sync.Mutex
 	away   *proctest.Agent
-	turn   int // how often that has changed
+	turn   int // number of changes to away
 	failed []agenttest.Failure
 	looks  int
 }

@@ -166,12 +166,12 @@ var withoutForm = map[string]bool{"completion": true, "health": true, "keygen": 
 // tried is a command under test, with valid arguments.
 type tried struct {
 	*cli.Command
-	name   string // without that of the program
+	name   string // without the prefix "muster "
 	args   []string
 	reads  bool
 	flags  *flag.FlagSet
 	folder string
-	asks   bool // an agent
+	asks   bool // the command contacts an agent
 }
 
 // everyCommand returns all commands of the program. It fails the test if a command has no entry in

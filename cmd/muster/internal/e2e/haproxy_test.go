@@ -86,7 +86,7 @@ func testHAProxy(t *testing.T, s *proctest.Config) {
 type instance struct {
 	name string
 	port int
-	ill  atomic.Bool // whether its check fails; requests are answered all the same
+	ill  atomic.Bool // its health check fails, but it still serves requests
 	stop func()
 }
 

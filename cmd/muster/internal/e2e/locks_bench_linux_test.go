@@ -89,7 +89,7 @@ type notifier struct {
 	pid     int
 	address string
 	change  func(tb testing.TB, by *line, value string)
-	// wait is the target that waits for what comes next.
+	// wait returns the request path of a query that blocks until the next change.
 	wait func(tb testing.TB, by *line) string
 }
 

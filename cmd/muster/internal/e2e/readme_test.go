@@ -208,8 +208,8 @@ func splitBlocks(t *testing.T, page, heading string) (before, after []block) {
 // tour is the shell that the commands of a page run in.
 type tour struct {
 	ports    proctest.Ports
-	https    int    // where agents of a cluster serve it
-	dir      string // that the page calls /tmp/muster-tour
+	https    int    // HTTPS port of the agents in a cluster
+	dir      string // replaces /tmp/muster-tour in the page's commands
 	replacer *strings.Replacer
 	shell    *exec.Cmd
 	in       io.Writer

@@ -160,8 +160,8 @@ func (f *recoveryFederation) awaitResponse(t *testing.T, a *proctest.Agent, path
 }
 
 // awaitInUse registers a new instance in the recovered cluster, and waits until the given agents
-// find it. It also waits until the cluster lists those agents' instances, and its ACLs are
-// replicated.
+// find it. It also waits until the cluster lists the instances of the client agents among them, and
+// until the secondary datacenter replicates the cluster's ACLs.
 func (f *recoveryFederation) awaitInUse(t *testing.T, name string, agents []*proctest.Agent) {
 	t.Helper()
 	server := f.recovered.Servers[0]

@@ -25,7 +25,7 @@ type refusal struct {
 	name    string
 	prepare func(t *testing.T, s *proctest.Config) (flags []string)
 	want    []string // all contained in standard error
-	noData  bool     // there was no data folder before, and must be none after
+	noData  bool     // the data directory must not exist before or after
 }
 
 // run starts the agent, and checks that it prints the expected error, exits with code 1, and leaves

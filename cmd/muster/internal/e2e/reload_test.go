@@ -10,7 +10,7 @@ import (
 )
 
 // With auto_reload_config, a changed configuration file takes effect without a signal. "muster
-// reload" still reports the result of a reload.
+// reload" reports an invalid file, and the changed settings that need a restart.
 func TestE2EAutoReload(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

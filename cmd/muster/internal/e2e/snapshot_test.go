@@ -10,8 +10,9 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// The snapshot commands accept the path of a standard stream, such as /dev/stdout. If the stream is
-// redirected to a file, they continue at the stream's position instead of replacing the file.
+// The snapshot commands accept /dev/stdout and /dev/stdin as paths. If standard output is
+// redirected to a file, "snapshot save" continues at the stream's position instead of replacing the
+// file.
 func TestSnapshotByThePathOfAStream(t *testing.T) {
 	if _, err := os.Stat("/dev/stdout"); err != nil {
 		t.Skip("this system has no /dev/stdout")

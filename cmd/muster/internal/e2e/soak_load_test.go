@@ -41,10 +41,10 @@ const (
 type soakLoad struct {
 	process  *proctest.Agent
 	base     string // URL of the agent
-	dns      string // its address
+	dns      string // address of the agent's DNS server
 	rate     int    // requests per second
 	client   *http.Client
-	requests map[string]*atomic.Uint64 // by what was asked; fixed from the start
+	requests map[string]*atomic.Uint64 // counts by kind of request; the keys never change
 	waiting  chan struct{}
 
 	mu     sync.Mutex

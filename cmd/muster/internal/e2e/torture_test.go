@@ -129,12 +129,12 @@ type victim struct {
 	settings *proctest.Config
 	random   *rand.Rand
 	writers  []writer
-	index    uint64 // the highest that was seen
+	index    uint64 // highest index seen so far
 
-	startTime time.Duration // of the last start, until it led
-	bindTime  time.Duration // of the last start, until it took connections
+	startTime time.Duration // time from the last start until it became leader
+	bindTime  time.Duration // time from the last start until it accepted connections
 	kills     int
-	inside    int // kills inside of a snapshot or a replay
+	inside    int // kills during a snapshot or a log replay
 	early     int // kills right after a start, before there could be writes
 	fewest    int // writes under way at a kill
 }

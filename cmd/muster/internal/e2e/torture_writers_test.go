@@ -32,10 +32,10 @@ const (
 type writer interface {
 	name() string
 	kind() string
-	// write makes one write. If it fails, the write may have happened or not.
+	// write sends one write. After an error, the write may or may not have been applied.
 	write(client *api.Client) error
-	// check holds what the agent has against what was written. It is called
-	// while nobody writes.
+	// check compares the agent's data with what this writer has written. It is called only while no
+	// writer is running.
 	check(t *testing.T, has *holdings)
 	acknowledged() int
 }
@@ -188,7 +188,7 @@ type chain struct {
 	key string
 
 	mu     sync.Mutex
-	before map[string]string // of each value that was ever sent
+	before map[string]string // the predecessor of each value that was sent
 	acked  map[string]bool
 }
 
