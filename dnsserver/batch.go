@@ -78,10 +78,12 @@ func (c *batchContext) Value(key any) any {
 // inBatch reports whether the query is being attempted within its batch, where it must not wait.
 func (q *query) inBatch() bool { return q.batch != nil }
 
-// postpone marks the attempt as failed. The caller should return without completing the reply.
+// postpone marks the query to be answered again by a worker goroutine. The caller should return
+// without completing the reply, which will be discarded.
 func (q *query) postpone() { q.batch.postponed.Store(true) }
 
-// isPostponed reports whether the attempt has failed, so that its reply will be discarded.
+// isPostponed reports whether the query was passed on to a worker goroutine, so that the reply of
+// this attempt will be discarded.
 func (q *query) isPostponed() bool { return q.inBatch() && q.batch.postponed.Load() }
 
 // suitsBatch reports whether the question is of a kind that memory alone can usually answer.
@@ -97,8 +99,10 @@ func (q *query) suitsBatch() bool {
 	}
 }
 
-// answerSuitsBatch reports whether the answer from a plan is quick to build. Host names can wait
-// for recursors. Large answers do not wait, but workers build them on all cores at once.
+// answerSuitsBatch reports whether the answer from plan p is quick enough to build within a batch
+// of UDP queries. An answer with host names is not, because resolving them can wait for recursors.
+// A large answer is not either: it does not wait, but worker goroutines can build many of them in
+// parallel on all cores.
 func (q *query) answerSuitsBatch(p *plan, weighted bool) bool {
 	records := min(len(p.candidates), q.maxAnswers)
 	if weighted && q.qtype != dns.TypeSRV {

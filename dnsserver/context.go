@@ -45,13 +45,15 @@ func clientOf(ctx context.Context) netip.Addr {
 	return client
 }
 
-// wasPostponed reports whether ctx belongs to the second attempt to answer a query.
+// wasPostponed reports whether ctx belongs to a UDP query that a worker is answering after the
+// attempt within its batch was postponed.
 func wasPostponed(ctx context.Context) bool {
 	c, ok := ctx.(*queryContext)
 	return ok && c.earlier != nil
 }
 
-// Value returns the client's address, or what the parent has under a key.
+// Value returns the client's address for clientKey and [fair.SourceKey], and otherwise the parent
+// context's value.
 func (c *queryContext) Value(key any) any {
 	switch key.(type) {
 	case clientKey:

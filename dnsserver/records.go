@@ -12,8 +12,9 @@ func header(owner string, rrtype uint16, ttl uint32) dns.RR_Header {
 	return dns.RR_Header{Name: owner, Rrtype: rrtype, Class: dns.ClassINET, Ttl: ttl}
 }
 
-// records are buffers for the records of one message, reused for the next. If a
-// slice grows, the message keeps its pointers into the old array, which stays valid.
+// records holds the storage for the records of one message, and is reused for the next message. If
+// appending reallocates a slice, records that the message already points to stay valid in the old
+// array.
 type records struct {
 	v4  []recordV4
 	v6  []recordV6

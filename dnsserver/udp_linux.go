@@ -37,8 +37,9 @@ func (p *packetSocket) receiveBufferSize() (size int) {
 	return size
 }
 
-// writeLinkLocal sends one reply to a client whose address is valid on one interface only. Package
-// net needs the name of that interface, and would list all interfaces for each reply without it.
+// writeLinkLocal sends one reply to a client with an IPv6 link-local address. It calls sendmsg with
+// the interface's index. Package net would need the interface's name, and finding that would list
+// all interfaces for each reply.
 func (p *packetSocket) writeLinkLocal(reply []byte, to *sender) error {
 	raw, err := p.udp.SyscallConn()
 	if err != nil {

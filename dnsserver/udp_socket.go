@@ -12,7 +12,8 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// The kernel reports these details of each packet that a wildcard socket receives.
+// controlFlags4 and controlFlags6 ask the kernel to report the destination address and interface of
+// each packet that a wildcard socket receives.
 const (
 	controlFlags4 = ipv4.FlagDst | ipv4.FlagInterface
 	controlFlags6 = ipv6.FlagDst | ipv6.FlagInterface

@@ -36,7 +36,8 @@ type packetWorkers struct {
 
 	mu      sync.Mutex
 	running int
-	// free is the number of workers without a query, minus the number of queries in the queue.
+	// free is the number of idle workers minus the number of queries in the queue. It is negative
+	// while queries wait for a worker.
 	free int
 	// space is the unused capacity of the queue in bytes.
 	space int

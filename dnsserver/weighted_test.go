@@ -172,8 +172,9 @@ func BenchmarkServiceSize(b *testing.B) {
 	}
 }
 
-// If a service has both an IPv4 instance and an instance with a host name, the host name must not
-// answer AAAA queries alone. Clients prefer IPv6, so that instance would get all their traffic.
+// For a weighted name, an instance with a host name must not be the only answer to AAAA queries
+// while other instances have IPv4 addresses. Clients prefer IPv6, so that instance would get all
+// their traffic.
 func TestHostNameDoesNotTakeOverAFamily(t *testing.T) {
 	s := newServer(t, &sharedLookup{[]health.Entry{
 		instance(&catalog.Node{Name: "a"}, catalog.Service{Name: "web", Address: "20010db8000000000000000000000001.addr.dc1.consul"}, health.Passing),

@@ -6,15 +6,16 @@ import (
 	"strconv"
 )
 
-// content is an unambiguous encoding of an object without its indexes and link names, which
-// differ between copies. It is used to compare, hash and measure objects, and is never stored.
+// content is an unambiguous encoding of an ACL object. It omits the Raft indexes and the names in
+// links, because those can differ between datacenters' copies of the same object. It is used to
+// compare, hash and measure objects, and is never stored.
 type content struct {
 	bytes []byte
 	// size is an upper bound on the object's size in a log entry.
 	size int
 }
 
-// object is a row that can be imported.
+// object is an ACL object that an [Import] can contain.
 type object interface{ encode(*content) }
 
 func contentOf(o object) *content {
