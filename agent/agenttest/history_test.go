@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// What must not happen is found, and what may is not.
+// TestHistoryCheck verifies that Check rejects impossible histories and accepts valid ones.
 func TestHistoryCheck(t *testing.T) {
 	type ops []Op
 	at := func(call, back int, o Op) Op {

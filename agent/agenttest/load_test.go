@@ -8,8 +8,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// What clients see of a cluster whose leader is parted from the others, and comes
-// back, can have happened; and a value that was changed afterwards cannot.
+// TestLoadOnCluster runs a load while the leader is partitioned and then reconnected. The recorded
+// history must pass the check, and must fail it once the test has falsified a value.
 func TestLoadOnCluster(t *testing.T) {
 	parallel.Long(t)
 	Virtual(t, testLoadOnCluster)

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// What cannot be of locks whose fences hold is found, as of a server that does not check
-// fences, and what may be is not.
+// TestLockHistoryCheck verifies that Check accepts valid lock histories and rejects impossible
+// ones, such as those of a server that ignores fencing tokens.
 func TestLockHistoryCheck(t *testing.T) {
 	type ops []LockOp
 	at := func(call, back int, o LockOp) LockOp {

@@ -83,8 +83,9 @@ type client struct {
 	writeDelay            atomic.Int64
 }
 
-// lastSums holds a recent checksum for each query. A new agent starts from it, because the first transfers of all
-// agents would take one host minutes.
+// lastSums holds a recent checksum of each query's result. A new agent subscribes with that
+// checksum, because transferring the full initial results to all agents would take minutes on one
+// host.
 var lastSums = cache.New[string, subscription.Sum](1<<16, 0)
 
 type tokens struct{}
@@ -152,7 +153,8 @@ func registration(id, service string) check.Registration {
 	}
 }
 
-// countedConn counts itself at its second write, which follows a successful handshake.
+// countedConn increments count at its second write, which happens only after a successful
+// handshake.
 type countedConn struct {
 	net.Conn
 	count  *atomic.Int64
@@ -180,7 +182,7 @@ func (c *client) run(ctx context.Context) {
 	}
 }
 
-// connect holds the keepalive RPC and the subscription at a server until one of them fails.
+// connect keeps the keepalive RPC and the subscription open at a server, until one of them fails.
 func (c *client) connect(ctx context.Context, id string) (served bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var subscribed sync.WaitGroup
@@ -228,10 +230,10 @@ func (c *client) subscribe(ctx context.Context, id string) error {
 	})
 }
 
-// roundOutput returns the check output that marks a round.
+// roundOutput returns the check output that identifies a round of changes.
 func roundOutput(round int64) string { return fmt.Sprintf("round %04d", round) }
 
-// roundOf returns the highest round in encoded checks.
+// roundOf returns the highest round number that appears in the output of the encoded checks.
 func roundOf(encoded []byte) (round int64) {
 	for {
 		_, rest, found := bytes.Cut(encoded, []byte("round "))

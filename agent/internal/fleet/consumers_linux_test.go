@@ -17,8 +17,9 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// simulatedConsumers is the real table and reporting of an agent. The agent has one client for each of the first names
-// that it follows, which has every result as soon as the agent has.
+// simulatedConsumers runs an agent's real code for recording and reporting the consumers of
+// services. It simulates one client for each of the first services that the agent watches. That
+// client receives every result as soon as the agent does.
 type simulatedConsumers struct {
 	surveyor *consumers.Surveyor
 	has      []atomic.Pointer[consumer.Version]
@@ -46,13 +47,15 @@ type Question struct {
 	Payload []byte
 }
 
-// Hear passes a question to its agent. The parent calls it concurrently, after all agents have started.
+// Hear delivers a Question to the agent that it addresses. The parent process calls Hear
+// concurrently, after all agents have started.
 func (w *Worker) Hear(q Question, _ *int) error {
 	w.clients[q.Agent].consumers.surveyor.Inbox.Hear(q.Payload)
 	return nil
 }
 
-// passQuestion passes a gossip message to the agent that it names, if it is a question. All agents share one address.
+// passQuestion forwards a gossip message that contains a Question to the agent that the message
+// names. That is needed because all simulated agents share one gossip address.
 func (c *cluster) passQuestion(message []byte) {
 	start := bytes.Index(message, []byte(`{"Server":`))
 	if start < 0 {
@@ -68,7 +71,8 @@ func (c *cluster) passQuestion(message []byte) {
 	}
 }
 
-// surveyConsumers measures a list, and the waits for the removal of an instance of a small and of the large service.
+// surveyConsumers measures listing the consumers of a service. It also measures waiting until
+// consumers have seen an instance's removal, for a small service and for the large one.
 func (c *cluster) surveyConsumers() {
 	c.phase("list", func() {
 		var r consumer.Result

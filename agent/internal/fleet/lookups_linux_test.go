@@ -26,7 +26,8 @@ type resolver struct {
 	nodes int
 }
 
-// startResolver starts the agent, and has it follow as many services as a simulated one.
+// startResolver starts the real client agent, and makes it watch as many services as a simulated
+// agent does.
 func startResolver(b *testing.B) *resolver {
 	addr := clientAddr(*agents)
 	start(b, addr, `-hcl=acl { enabled = true default_policy = "deny" tokens { default = "`+agentToken+`" } }`)
@@ -48,7 +49,8 @@ func (r *resolver) lookUp(name string) error {
 	return err
 }
 
-// watch looks up followed names and new names until the returned function is called, which reports the failures.
+// watch keeps looking up both cached and new DNS names. The returned function stops the lookups,
+// and reports how many failed.
 func (r *resolver) watch(phase string) (stop func()) {
 	ctx, cancel := context.WithCancel(r.b.Context())
 	var group sync.WaitGroup

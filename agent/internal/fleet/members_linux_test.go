@@ -26,9 +26,10 @@ const (
 // membersAddr is the gossip address of all simulated agents.
 var membersAddr = netip.MustParseAddrPort("127.1.0.100:8301")
 
-// answerProbes keeps the simulated agents alive in the servers' member lists. They do not gossip.
-// It passes Muster's own messages to hear, which must not keep them. It passes each TCP connection
-// to serve in a new goroutine, and closes the connection afterwards.
+// answerProbes responds to gossip probes on behalf of the simulated agents, which do not gossip, so
+// that the servers consider them alive. It passes Muster's own messages to hear, which must not
+// retain them. It passes each TCP connection to serve in a new goroutine, and closes the connection
+// afterwards.
 func answerProbes(b *testing.B, hear func(message []byte), serve func(net.Conn)) {
 	udp, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(membersAddr))
 	must(b, err)

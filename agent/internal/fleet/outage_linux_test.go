@@ -16,8 +16,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// BenchmarkOutage counts how often agents whose checks all flap would gossip new tags: with slow writes, and without
-// servers. It then measures how long their return waits for the failures that they could not write.
+// BenchmarkOutage counts how often agents would gossip a change of their tag "unsynced" while all
+// their checks flap, first with slow writes and then without servers. It then measures how long the
+// agents take to write their failed checks once the servers return.
 func BenchmarkOutage(b *testing.B) {
 	c := newCluster(b)
 	c.startAgents()

@@ -103,7 +103,8 @@ func await(b *testing.B, check func() error) time.Duration {
 	}
 }
 
-// report also logs a result, so that it survives the failure of a later phase.
+// report records a benchmark metric. It also logs the value, so that the value survives the failure
+// of a later phase.
 func report(b *testing.B, unit string, value float64) {
 	b.Helper()
 	b.Logf("%s: %.1f", unit, value)

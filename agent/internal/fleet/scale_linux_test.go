@@ -38,8 +38,14 @@ type cluster struct {
 	exchanges exchangeResponder
 }
 
-// BenchmarkScale measures what simulated agents cost three servers: at their start, in the steady
-// state, when the large service changes, for a list of consumers and a wait, for the status, when all connections break, and when the leader is killed.
+// BenchmarkScale measures the load that simulated agents put on three servers in these phases:
+//
+//   - the start of the agents, and the steady state;
+//   - a change of the large service;
+//   - listing consumers, and waiting for them;
+//   - requests for the cluster's status;
+//   - the loss of all connections;
+//   - the loss of the leader.
 func BenchmarkScale(b *testing.B) {
 	if *agents%instances != 0 {
 		b.Fatalf("-agents=%d must be a multiple of %d", *agents, instances)
@@ -164,8 +170,8 @@ func (c *cluster) traffic() (total Traffic) {
 	return total
 }
 
-// watchLatency polls the servers until the returned function is called, which returns the longest
-// response time. Raft heartbeats wait about as long.
+// watchLatency polls the servers until the returned function is called. That function returns the
+// longest response time, which approximates the longest delay of a Raft heartbeat.
 func (c *cluster) watchLatency() func() time.Duration {
 	ctx, cancel := context.WithCancel(c.b.Context())
 	slowest := make([]time.Duration, len(c.servers))

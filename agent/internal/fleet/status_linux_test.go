@@ -14,7 +14,8 @@ import (
 
 var surveyEvent = regexp.MustCompile(`(\{"Server":"[^"]+","Nonce":"[^"]+"),"WantsLinks"`)
 
-// passSurvey passes a gossip message to all agents, if it is a new survey of the doctor.
+// passSurvey forwards a gossip message to all agents if it is a new survey, the doctor's request
+// for a report from every agent.
 func (c *cluster) passSurvey(message []byte) {
 	if match := surveyEvent.FindSubmatch(message); match != nil {
 		if _, heard := c.surveys.LoadOrStore(string(match[1]), nil); !heard {
@@ -25,7 +26,8 @@ func (c *cluster) passSurvey(message []byte) {
 	}
 }
 
-// Report has each agent send a report of the usual size. They run no probes.
+// Report makes each agent respond to a survey with a report of typical size. The agents run no
+// probes.
 func (w *Worker) Report(survey string, _ *int) error {
 	settings := map[string]string{}
 	for i := range 18 {
@@ -43,7 +45,8 @@ func (w *Worker) Report(survey string, _ *int) error {
 	return nil
 }
 
-// watchStatus measures one examination, and then the requests of twenty open overviews and "watch muster status" beside an idle phase.
+// watchStatus measures one examination by the doctor. It then compares an idle phase with the load
+// from twenty open Web UI overviews and "watch muster status".
 func (c *cluster) watchStatus() {
 	const diagnosis, overview = "/v1/operator/doctor?recent", "/v1/health/overview"
 	c.phase("examination", func() {

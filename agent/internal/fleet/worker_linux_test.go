@@ -113,7 +113,8 @@ func (w *Worker) Reconnect(int, *int) error {
 	return nil
 }
 
-// Rounds are the last rounds in which the small services and the large one have changed.
+// Rounds holds the numbers of the last rounds of changes to the small services and to the large
+// service.
 type Rounds struct{ Small, Large int64 }
 
 // Current returns an error unless every agent is connected and has seen the rounds.
@@ -135,7 +136,7 @@ func (w *Worker) Current(rounds Rounds, _ *int) error {
 	return nil
 }
 
-// Traffic is the total of all agents so far.
+// Traffic holds the counters of all agents, summed since their start.
 type Traffic struct{ Connections, Bytes, TagChanges int64 }
 
 // Traffic adds up the counters of the agents.

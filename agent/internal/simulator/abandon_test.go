@@ -71,8 +71,9 @@ func (h *history) dialAll(ctx context.Context, s *server, etcd []etcdStore) []st
 	return stores
 }
 
-// startAbandoning adds clients that give up at any point of a write, from its first round trip to an election.
-// During the faults, their writes must take effect at most once, and disturb no other client.
+// startAbandoning adds clients that give up on their writes after a random time, from one round
+// trip to the length of an election. During the faults, such writes must take effect at most once,
+// and must not disturb other clients.
 func (c *clients) startAbandoning(etcd []etcdStore) {
 	r := rand.New(rand.NewPCG(c.seed, 0)) // a further stream would change the faults of the fixed seeds
 	c.running.Go(func() {
@@ -89,8 +90,9 @@ func (c *clients) startAbandoning(etcd []etcdStore) {
 	})
 }
 
-// abandonWrites cuts a server off while its clients time out, disconnect, and write newer values at another
-// server. The server is reconnected within the hold timeout, and [history.checkOrder] judges the result.
+// abandonWrites isolates a server while its clients time out, disconnect, and write newer values
+// through another server. It reconnects the server within rpc_hold_timeout. [history.checkOrder]
+// later verifies that no abandoned write overwrote a newer value.
 func (h *history) abandonWrites(r *rand.Rand) {
 	h.await("all servers are healthy voters", convergeTime, h.healthy)
 	if len(h.present()) < len(h.servers) {
@@ -146,7 +148,8 @@ func (h *history) abandonWrites(r *rand.Rand) {
 	h.await("all servers have the same state", convergeTime, h.converged)
 }
 
-// setIsolated cuts or mends the links between a server and the others.
+// setIsolated calls change, which cuts or restores a link, for both directions between s and every
+// other server.
 func (h *history) setIsolated(s *server, change func(from, to string)) {
 	for _, other := range h.servers {
 		if other != s {
@@ -156,7 +159,8 @@ func (h *history) setIsolated(s *server, change func(from, to string)) {
 	}
 }
 
-// abandon makes a write whose server learns at once that its client has gone, and reports whether it failed.
+// abandon sends a write and gives up after limit, in a way that the server notices at once. It
+// reports whether the write failed.
 func (h *history) abandon(ctx context.Context, limit time.Duration, s store, key string) bool {
 	value := unique()
 	err := h.writeWithin(ctx, limit, s, key, value)

@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// lose ends a server for the rest of the faults. No other server loses its disk or its vote afterwards.
+// lose crashes a server, and keeps it down for the rest of the fault phase. After that, no other
+// server is wiped or removed from Raft.
 func (n *nemesis) lose(s *server, _ *rand.Rand) {
 	n.changeMembers(func() {
 		n.mu.Lock()
@@ -33,7 +34,8 @@ func (h *history) present() []*server {
 	return slices.DeleteFunc(slices.Clone(h.servers), func(s *server) bool { return s.lost.Load() })
 }
 
-// changeServers ends a history with what operators do over a longer time. The cluster must work after each step.
+// changeServers ends a history with an operator's long-term actions, such as replacing a lost
+// server or a rolling restart. The cluster must work after each step.
 func (h *history) changeServers(r *rand.Rand) {
 	for _, s := range h.servers {
 		switch course := r.IntN(3); {
@@ -81,8 +83,8 @@ func (h *history) changeServers(r *rand.Rand) {
 	})
 }
 
-// relieve ends a server as soon as a lost one has started, as a hasty rolling restart does. Of three servers,
-// a quorum remains only if the lost one has kept its vote.
+// relieve starts the lost server and immediately kills the server next, as a hasty rolling restart
+// would. In a cluster of three, a quorum remains only if the lost server is still a voter.
 func (h *history) relieve(next, lost *server) {
 	if h.ctx.Err() != nil {
 		return
@@ -94,8 +96,9 @@ func (h *history) relieve(next, lost *server) {
 	h.bringBack(next)
 }
 
-// restartSurvivors crashes all present servers. They lose their saved lists of members, so that only the
-// replicated state knows the version of a lost server, as after a power cut of all at once.
+// restartSurvivors crashes and restarts all servers that are not lost. It deletes their saved
+// gossip member lists, as a simultaneous power cut could. Only the replicated state then records
+// the protocol version of a lost server.
 func (h *history) restartSurvivors() {
 	if h.reference.current().Protocol() == 0 { // an upgrade is unfinished
 		return

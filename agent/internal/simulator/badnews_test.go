@@ -9,8 +9,9 @@ import (
 // badNewsTime is how long an unavailable instance may stay in DNS while the cluster is healthy.
 const badNewsTime = 3 * time.Second
 
-// checkBadNews takes instances out of service in every way, while everything that the history's features can
-// fill, refuse or freeze is so.
+// checkBadNews takes instances out of service in every possible way, and verifies that they leave
+// DNS in time. Depending on the history's features, it does so while the servers' memory is full,
+// the instances' token is revoked, or a bridge is frozen.
 func (d *discovery) checkBadNews() {
 	c, agents := pick(d.rand, d.clients...), d.agents()
 	send := func(line, body string) {
@@ -76,8 +77,9 @@ func (h *history) createToken(definition string) (created token) {
 	return created
 }
 
-// revoke deletes the token of a client agent's instances, and leaves it an agent token that may write only its node.
-// The bridge uses the deleted token too, and freezes.
+// revoke deletes the token with which a client agent's instances were registered. The agent is left
+// with an agent token that may write only its node. If the history has a bridge, the bridge uses
+// the deleted token too, and stops updating.
 func (d *discovery) revoke(c *server, owner token) {
 	node := d.createToken(fmt.Sprintf(`{"NodeIdentities": [{"NodeName": %q, "Datacenter": "dc1"}]}`, c.name))
 	d.awaitRequest(c, "PUT /v1/agent/token/agent", fmt.Sprintf(`{"Token": %q}`, node.SecretID))

@@ -38,7 +38,7 @@ type store interface {
 	put(ctx context.Context, key, value string) error
 	// get is a read for which the protocol promises linearizability.
 	get(ctx context.Context, key string) (string, error)
-	// lookUp returns the value that a state has for a key.
+	// lookUp returns the value of key in the state v.
 	lookUp(v *state.View, key string) string
 }
 
@@ -87,7 +87,7 @@ func (h *history) read(ctx context.Context, s store, key string) {
 	}
 }
 
-// watcher is the last value that a watch has delivered.
+// watcher holds the last value that a watch has delivered.
 type watcher struct{ seen atomic.Pointer[string] }
 
 func (w *watcher) deliver(value string) { w.seen.Store(&value) }

@@ -16,7 +16,8 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// prefixBytes is how much of a value is compared. It includes the unique part.
+// prefixBytes is how many leading bytes of a value are compared. They include the part that makes
+// the value unique.
 const prefixBytes = 32
 
 var errNotFound = errors.New("status 404")
@@ -111,7 +112,8 @@ func (consulStore) lookUp(v *state.View, key string) string {
 	return ""
 }
 
-// watchConsul repeats a blocking query whose wait time exceeds the history.
+// watchConsul watches a key with blocking queries. Their wait time is longer than the history, so a
+// timeout cannot hide a missed wakeup.
 func (h *history) watchConsul(key string, w *watcher) {
 	random := h.random()
 	for index := uint64(0); h.ctx.Err() == nil; {
@@ -130,8 +132,9 @@ func (h *history) watchConsul(key string, w *watcher) {
 	}
 }
 
-// registerNode renames a node and registers a check of its instance. Some of these commands are
-// refused only after they have changed rows. Case folding and lowercasing disagree on both pairs of names.
+// registerNode renames a node and registers a check for its instance. The servers reject some of
+// these commands only after having changed rows. The names come in two pairs for which Unicode case
+// folding and lowercasing give different results.
 func (c *clients) registerNode(r *rand.Rand) {
 	ctx, cancel := context.WithTimeout(c.load, requestTime)
 	defer cancel()

@@ -14,7 +14,8 @@ func (s *server) copyTo(host *server) {
 	host.node, host.id = s.node, s.id
 }
 
-// copyRunning copies each server to a host during a rolling restart. The copies may stop.
+// copyRunning copies each server's data directory to a spare host during a rolling restart. The
+// history allows those copies to stop by themselves.
 func (r *recoveries) copyRunning(servers, hosts []*server) {
 	sleep(r.ctx, 2*time.Second)
 	for i, s := range servers {
@@ -27,7 +28,8 @@ func (r *recoveries) copyRunning(servers, hosts []*server) {
 	r.checkWrites()
 }
 
-// rebootBeside restarts each server slowly, while a supervisor keeps starting the stopped copies.
+// rebootBeside restarts each server after a long downtime, during which the stopped copies are
+// started again, as a process supervisor would do.
 func (r *recoveries) rebootBeside(copies ...*server) {
 	for _, s := range r.servers {
 		crashAll(s)
@@ -39,7 +41,8 @@ func (r *recoveries) rebootBeside(copies ...*server) {
 	}
 }
 
-// A staging cluster is made from copies of all disks, and reaches production at once.
+// stagingCopies starts a staging cluster from copies of all servers' disks. The staging cluster can
+// reach the production cluster immediately.
 func (r *recoveries) stagingCopies() {
 	staging := r.all[3:6]
 	r.copyRunning(r.servers, staging)
@@ -68,7 +71,8 @@ func (r *recoveries) stagingCopiesConnectedLater() {
 	r.rebootBeside(staging...)
 }
 
-// A rehearsal on a copy of a running member must not begin, not even during a later outage of the whole cluster.
+// rehearsalBesideItsOriginal rehearses a recovery on a copy of a server that is still running. The
+// recovery must not begin, not even during a later outage of the whole cluster.
 func (r *recoveries) rehearsalBesideItsOriginal() {
 	host := r.all[6]
 	r.copyRunning([]*server{pick(r.rand, r.servers...)}, []*server{host})
@@ -114,7 +118,8 @@ func (r *recoveries) move() (old []*server) {
 	return old
 }
 
-// awaitRejoined waits until each server has a leader. The leader's health report can predate a restart.
+// awaitRejoined waits until each server has a leader. It asks every server, because the leader's
+// health report may be from before a restart.
 func (r *recoveries) awaitRejoined() {
 	for _, s := range r.servers {
 		r.awaitRequest(s, "GET /v1/kv/written/?keys&consistent", "")
@@ -123,7 +128,9 @@ func (r *recoveries) awaitRejoined() {
 	r.checkWrites()
 }
 
-// The old hosts boot after a move, and may elect a leader before they reach the others. They must not take over at the next reboot.
+// oldHostsReturn moves the servers to new hosts, and then boots the old hosts, which may elect a
+// leader before they can reach the new hosts. The old hosts must not take over when the new hosts
+// reboot.
 func (r *recoveries) oldHostsReturn() {
 	old := r.move()
 	if r.rand.IntN(2) == 0 {
@@ -141,8 +148,9 @@ func (r *recoveries) oldHostsReturn() {
 	r.continueOn(time.Second, r.servers...)
 }
 
-// After a power cut, the old hosts boot first, and acknowledge a write. Neither side may stop, and the verdict reports them
-// until the operator acts.
+// oldHostsBootFirst moves the servers to new hosts. After a power cut, the old hosts boot first and
+// acknowledge a write. Neither group may stop by itself, and the cluster's health verdict must
+// report the conflict until the operator acts.
 func (r *recoveries) oldHostsBootFirst() {
 	old := r.move()
 	for _, s := range old {

@@ -32,8 +32,9 @@ const (
 	catchUpTime = 20 * time.Second
 )
 
-// TestDiscovery compares DNS answers with a model of the registrations while links fail, and every committed state with
-// the truth during everyday operations.
+// TestDiscovery runs two kinds of histories. One kind compares DNS answers with a model of the
+// registrations while links fail. The other compares every committed state with the applications'
+// actual condition during everyday operations.
 func TestDiscovery(t *testing.T) {
 	parallel.Long(t)
 	first := *seedFlag
@@ -61,7 +62,7 @@ func TestDiscovery(t *testing.T) {
 	}
 }
 
-// linkFault is a fault that ends by itself.
+// linkFault is a network fault or restart that ends by itself after some time.
 type linkFault struct {
 	name string
 	// passable is set if all client agents can still reach a server that has a leader.
@@ -115,8 +116,9 @@ var linkFaults = []linkFault{
 	}},
 }
 
-// discovery is a history with client agents. Each has one instance of "web" that never changes, one
-// that reloads replace, and some that come and go over HTTP.
+// discovery is a history with client agents. Each agent has one instance of "web" that never
+// changes, one instance that reloads replace, and some instances that are registered and
+// deregistered over HTTP.
 type discovery struct {
 	*history
 	rand    *rand.Rand
@@ -153,7 +155,7 @@ func (d *discovery) configure(c *server) {
 	c.definitions = fmt.Sprintf(`services = [{ name = "web", id = "fixed" }, { name = "web", id = "file", address = %q }]`, d.model[c.name+"-file"])
 }
 
-// newClient returns the machine of a client agent, counted from zero.
+// newClient returns the machine for the client agent with the zero-based number i.
 func (h *history) newClient(i int) *server {
 	name := fmt.Sprint("c", i+1)
 	c := &server{h: h, name: name, addr: netip.AddrFrom4([4]byte{10, 0, 2, byte(i + 1)}), dir: filepath.Join(h.dir, name), disk: new(vfstest.Disk)}
@@ -262,7 +264,7 @@ func registration(id, address string) string {
 	return fmt.Sprintf(`{"Name": "web", "ID": %q, "Address": %q, "Check": {"TTL": "1h", "Status": "passing"}}`, id, address)
 }
 
-// resolve returns the addresses of a service with which an agent answers.
+// resolve queries an agent's DNS server for a service, and returns the addresses in the answer.
 func (h *history) resolve(ctx context.Context, s *server, service string) ([]string, error) {
 	stream, err := h.client.DialTCP(ctx, s.address(dnsPort))
 	if err != nil {
@@ -302,7 +304,8 @@ func (d *discovery) awaitModel(agents []*server, limit time.Duration) {
 	})
 }
 
-// awaitCopies compares the result that each client agent has built from differences with the leader's.
+// awaitCopies waits until each client agent's cached result, which the agent builds from
+// incremental updates, equals the leader's result.
 func (d *discovery) awaitCopies() {
 	d.await("every agent's copy equals the server's result", badNewsTime, func() error {
 		want, err := d.request(d.ctx, d.leaderOrAny(), "GET /v1/health/service/web", "", nil)

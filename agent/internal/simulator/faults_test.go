@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
-// nemesis injects faults and operator actions. It never waits for one to end before the next.
+// nemesis injects faults and operator actions. It starts each without waiting for the previous one
+// to end, so they overlap.
 type nemesis struct {
 	*history
 	random *rand.Rand
@@ -51,8 +52,9 @@ var faults = map[string]func(*nemesis, *server, *rand.Rand){
 	"write burst":       (*nemesis).burst,
 }
 
-// injectFaults returns when all faults have ended. Each history draws from its own subset of
-// them, which makes particular combinations more likely than one fixed distribution does.
+// injectFaults injects random faults, and returns when all have ended. Each history uses its own
+// random subset of the faults. That makes a particular combination more likely than if every
+// history used all faults.
 func (h *history) injectFaults() {
 	n := &nemesis{history: h, random: h.random()}
 	var enabled []string
@@ -121,7 +123,8 @@ func (n *nemesis) stallConnections(s *server, r *rand.Rand) {
 	sleep(n.ctx, longest)
 }
 
-// strandWrites keeps a server's writes in the network until it has given up on them. Later ones overtake them.
+// strandWrites delays a server's outgoing writes in the network until the server has given up on
+// them, so that later writes overtake them.
 func (n *nemesis) strandWrites(s *server, _ *rand.Rand) {
 	const d = 10 * time.Second
 	stores := []store{consulStore{n.history, s}, n.dialEtcd()[slices.Index(n.servers, s)]}
@@ -160,7 +163,7 @@ func (n *nemesis) slowNetwork(_ *server, r *rand.Rand) {
 	n.network.Change(func(c *memnet.Conditions) { c.Delay = 0 })
 }
 
-// pause holds the network, disk and state machine of a server. Its timers keep running.
+// pause suspends the network, disk and state machine of a server. The server's timers keep running.
 func (n *nemesis) pause(s *server, r *rand.Rand) {
 	d := upTo(r, 4*time.Second)
 	for _, other := range append([]*server{{name: clientName}}, n.servers...) {
@@ -201,7 +204,8 @@ func (n *nemesis) cycle(s *server, r *rand.Rand, stop func(*process), prepare fu
 	s.busy = false
 }
 
-// crash kills a process within its next few disk operations. It may also lose its unsynced data.
+// crash kills a server's process within its next few disk operations. The server may also lose the
+// data that it has not synced.
 func (n *nemesis) crash(s *server, r *rand.Rand) { n.crashWith(s, r, 8, r.IntN(4) > 0) }
 
 func (n *nemesis) crashWith(s *server, r *rand.Rand, operations int64, powerCut bool) {
@@ -228,13 +232,13 @@ func (n *nemesis) blackout(*server, *rand.Rand) {
 	}
 }
 
-// restart stops a server in order, and changes its election timeout.
+// restart stops a server gracefully, and starts it again with a random election timeout.
 func (n *nemesis) restart(s *server, r *rand.Rand) {
 	n.cycle(s, r, func(p *process) { p.stop() }, func() { s.multiplier = pick(r, 1, 1, 2, 6) })
 }
 
-// changeMembers runs change if the cluster can afford to lose a voter or its data, and waits
-// until it can again.
+// changeMembers runs change, but only if the cluster can afford to lose a voter or a voter's data.
+// No further change is allowed until the cluster is healthy again.
 func (n *nemesis) changeMembers(change func()) {
 	if n.healthy() != nil || len(n.present()) < len(n.servers) {
 		return

@@ -17,7 +17,8 @@ import (
 
 var withFlag = flag.String("with", "", "comma-separated features that every history has")
 
-// The optional parts of a history. Each seed selects a subset, and all other settings have their defaults.
+// The optional features of a history. Each seed selects a subset of them. All other settings have
+// their defaults.
 const (
 	withACLs          = "ACLs"
 	withFullMemory    = "full memory"
@@ -33,7 +34,7 @@ const (
 	withSharedNode    = "shared node"
 )
 
-// features has the probability of each, in percent.
+// features maps each feature to the probability that a history has it, in percent.
 var features = map[string]int{
 	withACLs: 45, withFullMemory: 25, withAgents: 30, withTraffic: 30, withBridge: 35, withImport: 20, withOldServer: 15,
 	withCorruption: 15, withFastTimers: 40, withManySnapshots: 45, withSlowSyncs: 50, withSharedNode: 30,
@@ -47,7 +48,8 @@ const (
 	oldProtocol = 8
 )
 
-// oldServerProtocol returns the version of the old server: that of 0.4, 0.5 or 0.6. Shared nodes test their upgrade from 0.4.
+// oldServerProtocol returns the protocol version that the old server advertises: that of release
+// 0.4, 0.5 or 0.6. Histories with a shared node always test the upgrade from 0.4.
 func (h *history) oldServerProtocol() int {
 	if h.with[withSharedNode] {
 		return oldProtocol
@@ -89,7 +91,8 @@ func (h *history) settings(server bool) (hcl []string) {
 	return hcl
 }
 
-// prepareFeatures writes what the features need. It precedes all backups, so no restore undoes it.
+// prepareFeatures writes the data that the history's features need. It runs before any snapshot is
+// saved, so no restore removes that data.
 func (h *history) prepareFeatures() {
 	s := h.servers[0]
 	if h.with[withTraffic] {
@@ -213,7 +216,8 @@ func (c *clients) importSubtree() {
 	}
 }
 
-// corruptRow changes a stored value in the memory of one server, which must never pass it on.
+// corruptRow changes a stored value in the memory of one server. The corrupt value must never
+// spread to another server.
 func (c *clients) corruptRow() {
 	r := c.random()
 	victim := pick(r, c.servers...)

@@ -26,7 +26,7 @@ const (
 	lateness = time.Second
 )
 
-// lease is anything that ends unless it is renewed.
+// lease is anything that expires unless it is renewed, such as a session or an etcd lease.
 type lease struct {
 	kind   string
 	exists func(*state.View) bool
@@ -34,7 +34,8 @@ type lease struct {
 	renew func(ctx context.Context, server int) error
 	// promise is how long the lease must last after the start of an acknowledged renewal.
 	promise time.Duration
-	// everywhere makes the holder renew at all servers, so that no fault excuses an expiry.
+	// everywhere makes the holder renew the lease at all servers. The lease must then never expire
+	// while it is being renewed, whatever the faults.
 	everywhere bool
 	// rewritten is set if a renewal is a write, which a restore can undo.
 	rewritten bool
@@ -44,7 +45,7 @@ type lease struct {
 	renewed, abandoned time.Time
 }
 
-// leases holds those that were granted in a history.
+// leases holds all leases that were granted during a history.
 type leases struct {
 	mu  sync.Mutex
 	all []*lease
@@ -102,7 +103,8 @@ func (c *clients) hold(l *lease, r *rand.Rand) {
 	c.leases.all = append(c.leases.all, l)
 }
 
-// createSession also tries to acquire the lock, which its expiry then releases with a delay.
+// createSession creates a session, and tries to acquire the key "lock" with it. When the session
+// expires, the lock is released with a lock delay.
 func (c *clients) createSession(ctx context.Context, r *rand.Rand) (*lease, error) {
 	var created struct{ ID string }
 	body := fmt.Sprintf(`{"NodeChecks": [], "Node": "holder", "TTL": "%v", "LockDelay": "%v"}`, ttl/2, lockDelay)
@@ -179,8 +181,8 @@ func grantEtcdLease(ctx context.Context, clients []etcdStore, r *rand.Rand) (*le
 	}, nil
 }
 
-// openZooKeeperSession creates an ephemeral znode. Every reply promises three quarters of the
-// session timeout.
+// openZooKeeperSession opens a session, and creates an ephemeral znode in it. Every reply from a
+// server guarantees that the session lasts for three quarters of its timeout.
 func (c *clients) openZooKeeperSession(context.Context, *rand.Rand) (*lease, error) {
 	from := c.clientHost()
 	z, path := c.dialZooKeeper(from), "/"+unique()
@@ -240,7 +242,8 @@ func (h *history) acquireLock() error {
 	return err
 }
 
-// checkLease examines the first end of a lease, unless a restore caused it.
+// checkLease verifies that a lease did not end too early. It examines only the first time that the
+// lease ended, and ignores an end that a snapshot restore caused.
 func (h *history) checkLease(l *lease) {
 	steps := h.reference.since(l.granted)
 	for i, after := range steps[1:] {

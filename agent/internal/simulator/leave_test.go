@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// restartWithLeaves makes each server leave as soon as the previous one responds again. The cluster must work while each is away.
+// restartWithLeaves does a rolling restart in which each server leaves the cluster gracefully, as
+// soon as the previous server responds again. The cluster must work while each server is away.
 func (h *history) restartWithLeaves(order []*server, whileAway func(*server)) {
 	for _, s := range order {
 		if !h.leave(s) {

@@ -19,8 +19,9 @@ import (
 
 var mistakesFlag = flag.Int("mistakes", 5, "number of histories of TestRecoveryMistakes")
 
-// TestRecoveryMistakes starts servers of other histories beside a cluster: former ones, and one that was prepared by mistake.
-// No write that the cluster has acknowledged may be lost, and no token that it has deleted may be accepted.
+// TestRecoveryMistakes starts servers with diverged Raft logs next to a cluster: servers from
+// before a recovery, and one that was prepared for a recovery by mistake. The cluster must lose no
+// acknowledged write, and must accept no token that it has deleted.
 func TestRecoveryMistakes(t *testing.T) {
 	parallel.Long(t)
 	first := cmp.Or(*seedFlag, uint64(time.Now().UnixMicro()))
@@ -38,7 +39,8 @@ func TestRecoveryMistakes(t *testing.T) {
 	}
 }
 
-// mistakes is a history whose servers are those of the cluster that survives.
+// mistakes is a history of TestRecoveryMistakes. Its field servers lists the cluster that must
+// survive, and outsiders lists the other servers.
 type mistakes struct {
 	*discovery
 	outsiders []*server

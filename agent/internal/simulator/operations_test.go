@@ -30,7 +30,7 @@ const (
 type site struct {
 	*history
 	hosts []*appHost
-	// serverTurn has an element while a server restarts.
+	// serverTurn is a semaphore that lets only one server restart at a time.
 	serverTurn chan struct{}
 }
 
@@ -40,7 +40,7 @@ type appHost struct {
 	site *site
 	rand *rand.Rand
 	apps []*app
-	// mu guards what other goroutines use of the applications.
+	// mu guards the applications' fields that other goroutines use.
 	mu sync.Mutex
 
 	lastPort          int
@@ -57,7 +57,8 @@ type app struct {
 	silent               bool // when it is not running, connections time out
 
 	attributes
-	// checks is its list of checks, none of which has an ID: zero for its own, and otherwise a port.
+	// checks lists the application's checks, none of which has an explicit ID. Zero stands for the
+	// check of the application itself, and any other value is the port of a sidecar to check.
 	checks                  []int
 	code                    int // its HTTP status, or zero if it is not running
 	registered, maintenance bool
@@ -66,7 +67,8 @@ type app struct {
 	passes []time.Time // when it has passed a run, or sent a report
 }
 
-// operate runs a history with the given Raft multipliers, one for each server.
+// operate runs a history of everyday operations on applications. It starts one server for each of
+// the given values of raft_multiplier.
 func (h *history) operate(multipliers ...int) {
 	h.addServers(multipliers...)
 	if len(multipliers) == 1 {
@@ -197,7 +199,8 @@ func (a *app) definition() string {
 		a.id, a.port, a.tag, a.weight, strings.Join(checks, ", "))
 }
 
-// change records what is true after an edit, before the agent can know of it.
+// change calls edit, and records the applications' resulting condition as the expected state,
+// before the agent can learn of the edit.
 func (o *appHost) change(what string, edit func()) {
 	o.h.trace.add("%s: %s", o.name, what)
 	o.mu.Lock()
@@ -213,7 +216,8 @@ func (o *appHost) change(what string, edit func()) {
 
 func (o *appHost) put(path, body string) { o.h.awaitRequest(o.server, "PUT /v1/agent/"+path, body) }
 
-// define changes a definition. A stopped agent reads its files when it starts.
+// define changes an application's service definition, and passes it to the agent. A stopped agent
+// instead reads the definition from its files when it starts.
 func (o *appHost) define(a *app, what string, edit func()) {
 	o.change(what+" "+a.id, edit)
 	var files []string
@@ -288,7 +292,8 @@ func (o *appHost) editChecks(a *app) {
 	o.define(a, fmt.Sprint("list the checks ", checks, " of"), func() { a.checks = checks })
 }
 
-// editFailedChecks does the same after a crash. It applies a file by a reload or a restart.
+// editFailedChecks is like editChecks, but first crashes the application. A definition in a file is
+// applied by either a reload or a restart of the agent.
 func (o *appHost) editFailedChecks(a *app) {
 	o.kill(a)
 	sleep(o.h.ctx, 8*time.Second)
@@ -378,8 +383,9 @@ func (o *appHost) emptyDataDirectory(a *app) {
 	})
 }
 
-// hasUnsyncedFileTag reports whether the catalog has another tag than an application's file. Without its data directory,
-// the agent takes that tag for another program's override, which docs/limits.md lists as a known wrong answer.
+// hasUnsyncedFileTag reports whether the application's tag in the catalog differs from the tag in
+// its definition file. An agent that has lost its data directory mistakes the catalog's tag for
+// another program's override. docs/limits.md lists that as a known wrong answer.
 func (o *appHost) hasUnsyncedFileTag(a *app) bool {
 	listed := listingOf(o.h.reference.last(), o.name, a.id).tag
 	return a.fromFile && listed != "" && listed != a.tag
@@ -387,7 +393,8 @@ func (o *appHost) hasUnsyncedFileTag(a *app) bool {
 
 func (o *appHost) isServer() bool { return o.clientConfig == "" }
 
-// interrupt ends the agent's process, and starts another. Servers take turns.
+// interrupt ends the agent's process, and starts a new one. Only one server is interrupted at a
+// time.
 func (o *appHost) interrupt(how string, length time.Duration, meanwhile func()) {
 	if o.isServer() {
 		select {

@@ -26,9 +26,12 @@ func answered(err error) bool {
 	return overHTTP || err != nil && strings.HasPrefix(status.Convert(err).Message(), "etcdserver:")
 }
 
-// checkOrder verifies that no failed write took effect after one that began later. effects has the log
-// index of each value. A ZooKeeper client cannot tell who closed its connection, so only its own writes count.
-// For an abandoned write, the writes count that began more than [abandonGrace] after its client left.
+// checkOrder verifies that no failed write took effect after a write that began after the failure.
+// effects maps each value to the Raft index at which it was written.
+//
+// A ZooKeeper client cannot tell who closed its connection, so its failed writes are compared only
+// with its own later writes. An abandoned write is compared with the writes that began more than
+// [abandonGrace] after its client left.
 func (h *history) checkOrder(effects map[string]uint64) {
 	for value, failed := range h.writes.byValue {
 		_, zooKeeper := failed.store.(zooKeeperStore)
@@ -49,8 +52,10 @@ func (h *history) checkOrder(effects map[string]uint64) {
 	}
 }
 
-// overtakeWrites cuts a follower off until its writes have failed and a later one has succeeded. The leader then
-// receives them, and [history.checkOrder] judges the result. Among other faults, their connection rarely survives.
+// overtakeWrites isolates a follower until its writes have failed and a later write has succeeded.
+// The leader then receives the failed writes, and [history.checkOrder] verifies that they had no
+// effect. This is a separate step because the follower's connection rarely survives the random
+// faults.
 func (h *history) overtakeWrites(r *rand.Rand) {
 	const key, writes = "/overtaken", 8
 	h.await("all servers are healthy voters", convergeTime, h.healthy)

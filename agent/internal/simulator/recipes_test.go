@@ -17,7 +17,8 @@ import (
 	"github.com/muster-sd/muster/kv/etcd"
 )
 
-// startRecipes runs what applications build from single operations.
+// startRecipes starts clients that run recipes, the patterns that applications build from single
+// operations, such as locks and queues.
 func (c *clients) startRecipes(etcd []etcdStore, tree zooKeeperStore) {
 	limited := func(interval time.Duration, do func(context.Context, *rand.Rand)) {
 		c.repeat(interval, func(r *rand.Rand) {
@@ -78,7 +79,8 @@ func (c *clients) transact(ctx context.Context, r *rand.Rand) {
 	}
 }
 
-// enqueue creates and deletes a sequential znode, whose name must be its own.
+// enqueue creates and deletes a sequential znode. The path in the reply must belong to the znode
+// that this request created.
 func (c *clients) enqueue(z zooKeeperStore) {
 	value, began := unique(), c.reference.position()
 	path, err := z.conn.Create("/item-", []byte(value), zk.FlagSequence, zk.WorldACL(zk.PermAll))
@@ -93,7 +95,8 @@ func (c *clients) enqueue(z zooKeeperStore) {
 	_ = z.conn.Delete(path, -1)
 }
 
-// holdEtcdLock takes a lock or wins an election, which only the owner of the oldest key may.
+// holdEtcdLock acquires an etcd lock or wins an etcd election. It verifies that this succeeds only
+// for the owner of the oldest key.
 func (c *clients) holdEtcdLock(ctx context.Context, r *rand.Rand, clients []etcdStore) {
 	at := r.IntN(len(clients))
 	leases := pb.NewLeaseClient(clients[at].conn)
@@ -124,8 +127,8 @@ func lockOwner(v *state.View) (lease int64) {
 	return lease
 }
 
-// watchFromNow starts an etcd watch while writes are in flight. Its first event must directly follow the revision of
-// its confirmation.
+// watchFromNow starts an etcd watch while writes are in flight. The first event must have the
+// revision directly after the revision in the watch's creation response.
 func (c *clients) watchFromNow(ctx context.Context, client etcdStore) {
 	stream, err := pb.NewWatchClient(client.conn).Watch(ctx)
 	if err != nil {

@@ -18,14 +18,16 @@ import (
 
 var recoveriesFlag = flag.Int("recoveries", 2, "number of histories of each story of TestRecoveries")
 
-// recoveries is a history on seven hosts. The cluster begins on the first ones.
+// recoveries is a history on seven hosts. The cluster initially runs on the first hosts, and the
+// others are spares.
 type recoveries struct {
 	*mistakes
 	all []*server
 }
 
-// TestRecoveries runs stories with several histories of one cluster. In each, the surviving cluster must keep every write that
-// it has acknowledged, and only servers that the story has given up may stop.
+// TestRecoveries runs scripted scenarios, called stories, in which a cluster's Raft log diverges
+// because of a recovery or a copy. The surviving cluster must keep every write that it has
+// acknowledged. A server may stop by itself only if the story has marked it as given up.
 func TestRecoveries(t *testing.T) {
 	parallel.Long(t)
 	for name, story := range map[string]func(*recoveries){
@@ -55,7 +57,7 @@ func TestRecoveries(t *testing.T) {
 	}
 }
 
-// runStory runs the histories of a story, which begins with a cluster of some size.
+// runStory runs a story once for each seed, on a cluster that begins with size servers.
 func runStory(t *testing.T, name string, size int, story func(*recoveries)) {
 	first := cmp.Or(*seedFlag, uint64(time.Now().UnixMicro()))
 	for n := range uint64(*recoveriesFlag) {
@@ -73,7 +75,8 @@ func runStory(t *testing.T, name string, size int, story func(*recoveries)) {
 	}
 }
 
-// formOnSevenHosts forms a cluster on the first of seven hosts, which all agents have in retry_join.
+// formOnSevenHosts creates seven hosts, and forms a cluster on the first size of them. All agents
+// have all seven addresses in retry_join.
 func (h *history) formOnSevenHosts(size int, features map[string]bool) (all []*server) {
 	h.reference.fail = func(string, ...any) {} // there are several logs
 	h.with = features
@@ -94,14 +97,16 @@ func (r *recoveries) backup() string {
 	return r.awaitRequest(r.leaderOrAny(), "GET /v1/snapshot", "").body
 }
 
-// lose ends all servers once they have all writes.
+// lose gives all servers time to replicate the writes, and then crashes them and marks them as
+// given up.
 func (r *recoveries) lose() {
 	sleep(r.ctx, time.Second)
 	crashAll(r.servers...)
 	giveUp(r.servers...)
 }
 
-// continueOn starts the servers of the cluster that must survive from now on, at random times.
+// continueOn starts the given servers at random intervals of up to spread. From now on, they are
+// the cluster that must survive.
 func (r *recoveries) continueOn(spread time.Duration, servers ...*server) {
 	r.servers = servers
 	for _, s := range servers {
@@ -122,8 +127,9 @@ func (r *recoveries) awaitLeads(servers ...*server) {
 	})
 }
 
-// awaitAdopted waits until the client agents announce the cluster ID of a server. They forward requests to it slightly
-// earlier, while they would still return to their former cluster.
+// awaitAdopted waits until the client agents advertise the cluster ID of server s. A successful
+// request is not enough: an agent forwards requests to the new cluster slightly earlier, while it
+// would still return to its former cluster.
 func (r *recoveries) awaitAdopted(s *server) {
 	for _, c := range r.clients {
 		r.await(c.name+" adopts the cluster of "+s.name, convergeTime, func() error {
@@ -145,7 +151,8 @@ func (r *recoveries) awaitAdopted(s *server) {
 	}
 }
 
-// awaitStopped waits until servers have stopped for a recovery, or as copies. They must keep their data, and refuse to start.
+// awaitStopped waits until the servers have stopped by themselves, because a recovery replaced them
+// or because they are copies. They must keep their data, and must refuse to start again.
 func (r *recoveries) awaitStopped(servers ...*server) {
 	for _, s := range servers {
 		r.await(s.name+" stops", 2*convergeTime, func() error {
@@ -184,7 +191,8 @@ func (r *recoveries) expectDoctor(s *server, want ...string) (body string) {
 	return body
 }
 
-// The former servers meet the recovery at their start, or only after they have elected a leader and restarted.
+// returningQuorum brings back a quorum of the former servers after a recovery. They reach the
+// recovered cluster either when they start, or only after they have elected a leader and restarted.
 func (r *recoveries) returningQuorum() {
 	backup, former := r.backup(), r.all[:3]
 	r.lose()
@@ -249,7 +257,8 @@ func (r *recoveries) severalSurvivors() {
 	}
 }
 
-// The first cluster returns while the servers of the third are down.
+// repeated recovers the cluster twice. The original servers then return while the server of the
+// second recovery is down.
 func (r *recoveries) repeated() {
 	backup, first, host := r.backup(), r.all[:3], r.all[3]
 	r.lose()
@@ -304,7 +313,8 @@ func (r *recoveries) undone() {
 	r.awaitStopped(attempt)
 }
 
-// A new server and a member are prepared beside a cluster that works, and which later loses its leader for a while.
+// besideALeader prepares a new server and an existing member for a recovery, although the cluster
+// is healthy. The cluster later loses its leader for a while.
 func (r *recoveries) besideALeader() {
 	member := pick(r.rand, r.servers...)
 	r.all[3].prepareFrom(r.backup())
@@ -317,7 +327,8 @@ func (r *recoveries) besideALeader() {
 	r.restartServers()
 }
 
-// rehearse recovers a backup on a host that reaches no other for a time.
+// rehearse starts a trial recovery from a backup, on a host that is isolated for the duration
+// apart.
 func (r *recoveries) rehearse(backup string, apart time.Duration) *server {
 	host := r.all[6]
 	giveUp(host)
@@ -365,7 +376,9 @@ func (r *recoveries) copyOfAMember() {
 	r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
 }
 
-// The clock of a rehearsal dates it into an earlier outage of the whole cluster. It may be corrected before they meet.
+// slowClock rehearses a recovery on a host whose clock is so far behind that the recovery seems to
+// date from an earlier outage of the whole cluster. The clock may be corrected before the host
+// reaches the cluster.
 func (r *recoveries) slowClock() {
 	backup := r.backup()
 	crashAll(r.servers...)
@@ -384,7 +397,9 @@ func (r *recoveries) slowClock() {
 	r.expectDoctor(host, "Two clusters are running")
 }
 
-// A production server that reaches only a rehearsal cannot tell it from a recovery. It must return once it reaches its cluster.
+// cutOffWithRehearsal lets a production server reach only a rehearsed recovery, which the server
+// cannot distinguish from a real recovery. The server must rejoin its own cluster once that is
+// reachable again.
 func (r *recoveries) cutOffWithRehearsal() {
 	backup, absent, host := r.backup(), pick(r.rand, r.servers...), r.all[6]
 	sleep(r.ctx, 2*time.Second)
@@ -424,7 +439,8 @@ func (r *recoveries) emptyCluster() {
 	r.servers = real
 }
 
-// A former server whose clock is wrong keeps running. The doctor must not advise starting the others.
+// formerServerThatCannotTell starts a server from before a recovery, which keeps running because
+// its clock is wrong. The doctor must not advise starting the other former servers.
 func (r *recoveries) formerServerThatCannotTell() {
 	backup, former := r.backup(), r.all[0]
 	r.lose()

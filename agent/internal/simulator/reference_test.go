@@ -14,8 +14,9 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// reference is the committed log, as the first server to apply each entry had it, and the states
-// that it leads to. All servers and clients are compared with it.
+// reference records the committed Raft log, and the state after each entry. It takes each entry
+// from the first server that applies it. All servers' states and all clients' results are compared
+// with the reference.
 type reference struct {
 	fail    func(format string, args ...any)
 	machine *state.Machine
@@ -33,7 +34,8 @@ type step struct {
 	*state.View
 	at       time.Time
 	restores int // up to this state
-	// znodeOps are the successful ZooKeeper operations of the entry. That store keeps no earlier versions.
+	// znodeOps are the successful ZooKeeper operations of the entry. They are recorded because the
+	// znode store keeps no earlier versions.
 	znodeOps []znode.Op
 }
 
@@ -154,8 +156,8 @@ func (r *reference) position() int {
 	return len(r.steps) - 1
 }
 
-// since returns the state at a position and all later ones. An operation is linearizable if it
-// agrees with one of the states since it began.
+// since returns the state at a position and all later states. An operation is linearizable if its
+// result agrees with one of the states since the operation began.
 func (r *reference) since(position int) []step {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -173,8 +175,8 @@ func (r *reference) at(index uint64) *state.View {
 	return steps[i-1].View
 }
 
-// checkReplay verifies that a restart, which applies entries in batches and shares their
-// transactions, reaches the same states.
+// checkReplay verifies that replaying the log as a restarted server does, in batches whose entries
+// share a transaction, leads to the same states.
 func (r *reference) checkReplay() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

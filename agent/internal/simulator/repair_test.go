@@ -14,12 +14,13 @@ import (
 
 var repairsFlag = flag.Int("repairs", 2, "number of histories of TestRepairs")
 
-// repairTime is how long answers may include failed instances after a repair. It is below the shortest
-// time limit of a hold, so each instance must be released by the sync of its agent.
+// repairTime is how long DNS answers may include failed instances after a repair. It is shorter
+// than any timeout of a hold, during which client agents keep instances that the servers have lost.
+// The test therefore passes only if the sync of each instance's agent ends the hold.
 const repairTime = time.Minute
 
-// TestRepairs checks that no failure or repair of the servers takes a healthy instance out of the client
-// agents' answers, and that every other instance leaves them afterwards.
+// TestRepairs verifies that no failure or repair of the servers removes a healthy instance from the
+// client agents' DNS answers. All other instances must leave the answers after the repair.
 func TestRepairs(t *testing.T) {
 	parallel.Long(t)
 	first := cmp.Or(*seedFlag, uint64(time.Now().UnixMicro()))
@@ -50,8 +51,8 @@ func (d *discovery) deploy() {
 	d.awaitModel(d.clients, catchUpTime)
 }
 
-// duringRepair changes the instances of one agent while repair runs. All other
-// healthy instances must be in every answer, and the answers must then become exact.
+// duringRepair changes the instances of one agent while repair runs. The healthy instances of all
+// other agents must be in every DNS answer. Afterwards, the answers must match the model exactly.
 func (d *discovery) duringRepair(name string, repair func()) {
 	if d.ctx.Err() != nil {
 		return

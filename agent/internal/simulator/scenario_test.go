@@ -117,7 +117,8 @@ func TestIdleServerRepairsCorruptRow(t *testing.T) {
 	})
 }
 
-// One write is far below max_trailing_logs, so only the lack of progress shows the fault.
+// A server that is stuck must be reported as unhealthy. It falls behind by only one write, far less
+// than max_trailing_logs, so only its lack of progress reveals the fault.
 func TestStuckServerIsUnhealthy(t *testing.T) {
 	for name, fault := range map[string]func(*server) *period{
 		"writes fail":         func(s *server) *period { return &s.diskFails },
@@ -145,7 +146,8 @@ func TestStuckServerIsUnhealthy(t *testing.T) {
 	}
 }
 
-// numbers returns a new fencing token, revision and zxid.
+// numbers makes writes in all three protocols, and returns the resulting fencing token, etcd
+// revision and zxid.
 func (h *history) numbers(s *server) (n [3]int64) {
 	etcd, zk := h.dialEtcd()[slices.Index(h.servers, s)], h.dialZooKeeper(h.client)
 	h.await("all protocols accept writes", convergeTime, func() error {
@@ -165,7 +167,8 @@ func (h *history) numbers(s *server) (n [3]int64) {
 	return n
 }
 
-// The same copy of a survivor, which has missed all writes, is recovered twice.
+// Fencing tokens, revisions and zxids must increase across a recovery. The test recovers twice from
+// the same copy of a server that has missed all writes.
 func TestRecoveryAdvancesNumbers(t *testing.T) {
 	scenario(t, func(h *history, leader *server, followers []*server) {
 		survivor := followers[0]

@@ -41,7 +41,8 @@ const (
 
 var errDisk = errors.New("input/output error")
 
-// server is a machine, on which one process after another runs.
+// server is a simulated machine. It runs one agent process at a time, and keeps its disk across
+// restarts.
 type server struct {
 	h *history
 	// name is that of the machine. node and id change when the server is replaced.
@@ -206,7 +207,8 @@ func (s *server) reload() {
 	}
 }
 
-// mayStopFor reports whether an error is the expected end of a server that the history has given up.
+// mayStopFor reports whether the server may exit with err. That requires an expected kind of error,
+// and that the history has marked the server as given up.
 func (s *server) mayStopFor(err error) bool {
 	s.h.trace.add("%s stops: %v", s.name, err)
 	_, replaced := errors.AsType[*recovery.ReplacedError](err)

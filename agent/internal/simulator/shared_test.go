@@ -27,11 +27,13 @@ const (
 // target is the HTTP server that the shared node's checks probe.
 type target struct {
 	failing atomic.Bool
-	// healthySince is the position of the reference from which all its instances are registered.
+	// healthySince is the position in the reference's states from which all instances of the target
+	// are registered.
 	healthySince int
 }
 
-// usesSharedNode reports whether the servers are members during the faults. An old server delays that until its upgrade.
+// usesSharedNode reports whether the servers are members of a shared node during the faults. If the
+// history has an old server, the shared node starts only after that server's upgrade.
 func (h *history) usesSharedNode() bool { return h.with[withSharedNode] && !h.with[withOldServer] }
 
 // prepareSharedNode starts the target, and registers its instances at different servers.
@@ -128,8 +130,9 @@ func (c *clients) registerSharedTTL(ctx context.Context, r *rand.Rand) (*lease, 
 	}, nil
 }
 
-// checkSharedNode verifies that no fault of a server has failed a healthy instance, nor does the loss of one server's
-// way to the target. The checks must then notice a real failure.
+// checkSharedNode verifies that no server fault has made a healthy instance of the shared node
+// fail, and that cutting one server's link to the target does not either. The health checks must
+// then detect a real failure.
 func (h *history) checkSharedNode(r *rand.Rand) {
 	h.await("all servers are members", probeTime, func() error {
 		for _, s := range h.present() {
@@ -159,8 +162,9 @@ func (h *history) checkSharedNode(r *rand.Rand) {
 	})
 }
 
-// beforeSharedMove registers an instance at a member while an old server remains. It returns a function that verifies
-// its move after the upgrade.
+// beforeSharedMove registers an instance at a server while another server still has an old protocol
+// version. The returned function verifies that the instance moves to the shared node after the
+// upgrade.
 func (h *history) beforeSharedMove() (verify func()) {
 	i := slices.IndexFunc(h.servers, func(s *server) bool { return !s.old })
 	own := func(v *state.View) bool { return v.Catalog.Instance(h.servers[i].node, "early") != nil }

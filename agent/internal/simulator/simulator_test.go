@@ -111,9 +111,10 @@ func runHistory(t *testing.T, seed uint64, run func(*history)) *trace {
 	return events
 }
 
-// checkLeaks examines the goroutines that outlive a history. Raft never answers a command that was queued at the
-// moment of its shutdown, which leaves a goroutine that only the end of a real process would stop.
-// The node's shutdown then leaves one that waits for it. Any other goroutine that remains fails the history.
+// checkLeaks fails the history if goroutines outlive it, with two exceptions. The Raft library
+// never answers a command that was queued at the moment of its shutdown, which leaves a goroutine
+// that only the exit of a real process would stop. The node's shutdown then leaves a second
+// goroutine, which waits for the first.
 func checkLeaks(t *testing.T, leaked string) {
 	const ofRaft, ofShutdown = "raft.(*deferError).Error", "consensus.finishes"
 	for stack := range strings.SplitSeq(leaked, "\n\n") {
@@ -138,7 +139,7 @@ type history struct {
 	http      *http.Client
 
 	snapshotThreshold, trailingLogs int
-	// retryJoin is the setting of all agents.
+	// retryJoin is the retry_join setting of all agents.
 	retryJoin string
 	// with holds the history's features.
 	with map[string]bool
@@ -325,8 +326,8 @@ func (h *history) await(what string, limit time.Duration, check func() error) {
 	}
 }
 
-// compareServers checks at every step that each server's state is a state of the reference, and
-// that at most one server holds the leader lease.
+// compareServers checks at a fixed interval that each server's state equals the reference's state
+// at the same index, and that at most one server holds the leader lease.
 func (h *history) compareServers() {
 	for sleep(h.ctx, stepTime) {
 		var leaders []string

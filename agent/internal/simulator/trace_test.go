@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// rarePaths maps each path that a run must reach to the log message or event that shows it.
+// rarePaths lists rare code paths that a long run must exercise. It maps each name to the log
+// message or trace event that shows that the path was taken.
 var rarePaths = map[string]string{
 	"snapshot install":      "Installed remote snapshot",
 	"log truncation":        "clearing log suffix",

@@ -23,8 +23,9 @@ type attributes struct {
 	tag          string
 }
 
-// condition is the state of an application. offered is set if it is registered and not in maintenance, and down if its
-// agent has stopped for more than a restart, or is cut off.
+// condition is the actual state of an application. offered is set if the application is registered
+// and not in maintenance. down is set if its agent is partitioned, or has stopped for longer than a
+// restart.
 type condition struct {
 	attributes
 	offered, works, down bool
@@ -32,7 +33,7 @@ type condition struct {
 
 func (c condition) isHealthy() bool { return c.offered && c.works && !c.down }
 
-// truth is a condition that lasts until the next one.
+// truth records that an application had a condition from the time since until its next truth.
 type truth struct {
 	condition
 	since time.Time
@@ -105,7 +106,9 @@ func (s *site) judge() {
 	}
 }
 
-// judge fails the history if an instance is revived, dropped, or wrong for too long. It returns how often it became available.
+// judge checks an instance in every committed state. It fails the history if outdated data made the
+// instance available, if the instance was dropped while healthy, or if it was listed wrongly for
+// too long. It returns how often the instance became available.
 func (o *appHost) judge(a *app, steps []step) (returns int) {
 	var before listing
 	var failedAt, goneAt time.Time // when its check and its node last failed
@@ -155,8 +158,9 @@ func (o *appHost) judge(a *app, steps []step) (returns int) {
 	return returns
 }
 
-// cutAt returns the cut of the host's link that lasts or has just ended, if there is one. Changes that take no instance
-// out, such as a new weight, may then follow the node's return.
+// cutAt returns the outage of the host's link that is in progress at the time now or has just
+// ended, if there is one. After such an outage, a change that removes no instance, such as a new
+// weight, may reach the catalog later than the node's return.
 func (o *appHost) cutAt(now time.Time) (interval, bool) {
 	for _, cut := range o.cuts {
 		if !now.Before(cut.began) && now.Before(cut.ended.Add(catchUpTime)) {
@@ -166,7 +170,8 @@ func (o *appHost) cutAt(now time.Time) (interval, bool) {
 	return interval{}, false
 }
 
-// noticeTime returns how long after an application's last success its agent has noticed a failure, and announced it.
+// noticeTime returns the longest time from an application's last successful check until its agent
+// has detected and announced a failure.
 func (a *app) noticeTime() time.Duration {
 	const run = 4*time.Second + probeTimeout
 	if strings.Contains(a.thresholds, "failures_before_critical") {
@@ -175,7 +180,8 @@ func (a *app) noticeTime() time.Duration {
 	return run + time.Second
 }
 
-// resultsEnded returns the last start before now at which the agent had to discard the application's results.
+// resultsEnded returns the time of the agent's last restart before now at which it had to discard
+// the application's saved check results.
 func (o *appHost) resultsEnded(a *app, nodeGone, now time.Time) (start time.Time) {
 	for _, out := range o.outages {
 		noticed := !nodeGone.Before(out.began) && nodeGone.Before(out.ended.Add(electionTime))
@@ -186,7 +192,9 @@ func (o *appHost) resultsEnded(a *app, nodeGone, now time.Time) (start time.Time
 	return start
 }
 
-// isLate reports whether a listing that lasted until the given time contradicts a condition that had settled by then.
+// isLate reports whether the catalog was out of date for too long. That is the case if listing l,
+// which lasted until the given time, contradicts a condition that the application had been in for
+// long enough.
 func (o *appHost) isLate(a *app, l listing, until time.Time) bool {
 	from := o.site.sentAfter(until).Add(-settleTime)
 	conditions := a.during(from, until)

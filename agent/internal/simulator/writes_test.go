@@ -21,7 +21,8 @@ type written struct {
 	// refused is set if the response promised that the write had no effect.
 	refused bool
 
-	// The remaining fields are set only for plain writes. position is that of an acknowledged write's state in the reference.
+	// The remaining fields are set only for plain writes. For an acknowledged write, position
+	// identifies the resulting state in the reference.
 	began, ended time.Time
 	err          error
 	position     int
@@ -29,7 +30,7 @@ type written struct {
 	abandoned bool
 }
 
-// writes holds those of a history by their value.
+// writes holds all writes of a history, keyed by their unique values.
 type writes struct {
 	mu      sync.Mutex
 	byValue map[string]written
@@ -118,8 +119,9 @@ func TestWritesToOneKeyShareAnEntry(t *testing.T) {
 	}
 }
 
-// checkWrites verifies that no write took effect twice, and no refused one at all. Unlike the check at its
-// response, this also finds an attempt that was committed later.
+// checkWrites verifies that no write took effect twice, and that no refused write took effect. It
+// scans the whole log, so it also finds an attempt that was committed after the client had received
+// its response.
 func (h *history) checkWrites() {
 	h.reference.mu.Lock()
 	defer h.reference.mu.Unlock()

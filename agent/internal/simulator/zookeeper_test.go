@@ -15,7 +15,8 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// zooKeeperTimeout is the session timeout, and the least that servers grant.
+// zooKeeperTimeout is the session timeout of the clients. It is the shortest timeout that servers
+// grant.
 const zooKeeperTimeout = 4 * time.Second
 
 // zooKeeperStore is a ZooKeeper client, which moves between servers by itself.

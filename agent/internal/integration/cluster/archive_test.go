@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/agent/archive"
 )
 
-// saveArchive saves the state through an agent.
+// saveArchive saves a snapshot through an agent, and returns its contents.
 func saveArchive(t *testing.T, c *agenttest.Cluster, a *agenttest.Agent) (saved string) {
 	c.Eventually("a snapshot is saved at "+a.Name, func() error {
 		status, body, err := a.Do(t.Context(), http.MethodGet, "/v1/snapshot", nil)
@@ -27,8 +27,8 @@ func saveArchive(t *testing.T, c *agenttest.Cluster, a *agenttest.Agent) (saved 
 	return saved
 }
 
-// Every agent saves and restores. An archive of another cluster is restored too, but
-// not without a word.
+// Every agent must be able to save and restore a snapshot. A snapshot of another cluster is
+// restored too, but with a warning.
 func TestArchivesOfThisClusterAndOfAnother(t *testing.T) {
 	agenttest.Virtual(t, testArchivesOfThisClusterAndOfAnother)
 }
@@ -88,7 +88,8 @@ func testArchivesOfThisClusterAndOfAnother(t *testing.T) {
 	}
 }
 
-// An agent writes its node before the leader adds the gossip check. A restore in between must not take the node for an external one.
+// A joining agent registers its node before the leader adds the serfHealth check. A restore between
+// those two steps must not mistake the node for an external node.
 func TestRestoreKeepsJoiningAgents(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 1, 0)
@@ -105,8 +106,8 @@ func TestRestoreKeepsJoiningAgents(t *testing.T) {
 	})
 }
 
-// waitEverywhere has a client of each agent wait for a change of a key, and of what
-// begins as it does. The channel is closed when all have been woken.
+// waitEverywhere starts two blocking queries at each agent: one for the key, and one for the key as
+// a prefix. The returned channel is closed when all queries have returned.
 func waitEverywhere(t *testing.T, c *agenttest.Cluster, key string) <-chan struct{} {
 	t.Helper()
 	const wait = 2 * time.Minute
@@ -140,7 +141,8 @@ func waitEverywhere(t *testing.T, c *agenttest.Cluster, key string) <-chan struc
 	return woken
 }
 
-// What is no whole archive is refused with a line that says why, and nothing changes.
+// An incomplete or invalid snapshot must be rejected with a message that gives the reason, and must
+// leave the state unchanged.
 func TestBrokenArchivesAreRefused(t *testing.T) { agenttest.Virtual(t, testBrokenArchivesAreRefused) }
 
 func testBrokenArchivesAreRefused(t *testing.T) {
@@ -167,9 +169,9 @@ func testBrokenArchivesAreRefused(t *testing.T) {
 	}
 }
 
-// What agents registered after an archive was taken comes back into the catalog soon
-// after that is restored, whoever is asked to restore it: their periodic comparison is
-// a minute or two away.
+// Services that agents registered after a snapshot was saved must return to the catalog soon after
+// the restore, whichever agent receives the restore request. The agents must not wait for their
+// periodic anti-entropy sync, which is a minute or two away.
 func TestRegistrationsSurviveARestore(t *testing.T) {
 	agenttest.Virtual(t, testRegistrationsSurviveARestore)
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// The program runs again on each attempt, and a failing entry does not block the others.
+// The program of an "exec=" entry in retry_join must run again on each attempt, and a failing entry
+// must not block the other entries.
 func TestJoinByDiscovery(t *testing.T) {
 	t.Parallel()
 	log, inventory := new(agenttest.Buffer), filepath.Join(t.TempDir(), "inventory")

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// votes waits until servers are those that vote, and no others.
+// votes waits until exactly the named servers are Raft voters.
 func votes(c *agenttest.Cluster, at *agenttest.Agent, t *testing.T, names ...string) {
 	t.Helper()
 	c.Eventually("the servers are as they should be", func() error {
@@ -77,8 +77,8 @@ func testServersThatExpectNothingAreNoDisagreement(t *testing.T) {
 	}
 }
 
-// A server in bootstrap mode that lost its data, or was never to be in that mode,
-// begins no cluster of its own beside the one that its addresses lead to.
+// A server in bootstrap mode must not start a second cluster if its join addresses lead to an
+// existing one. That can happen if the server lost its data, or is in bootstrap mode by mistake.
 func TestBootstrapModeBesideACluster(t *testing.T) {
 	agenttest.Virtual(t, testBootstrapModeBesideACluster)
 }
@@ -102,7 +102,8 @@ func testBootstrapModeBesideACluster(t *testing.T) {
 	integration.AwaitSameState(t, c)
 }
 
-// Where nobody listens there is nobody to wait for.
+// A server in bootstrap mode must not keep waiting for a cluster if nothing listens at its join
+// addresses.
 func TestBootstrapModeWithNobodyThere(t *testing.T) {
 	agenttest.Virtual(t, testBootstrapModeWithNobodyThere)
 }
@@ -124,7 +125,8 @@ func testBootstrapModeWithNobodyThere(t *testing.T) {
 	}
 }
 
-// Servers that expect different numbers each say so once, however often they look.
+// Servers with different values of bootstrap_expect must each log the disagreement only once,
+// however often they check.
 func TestDisagreementIsSaidOnce(t *testing.T) { agenttest.Virtual(t, testDisagreementIsSaidOnce) }
 
 func testDisagreementIsSaidOnce(t *testing.T) {
@@ -194,7 +196,8 @@ func retryJoin(address string) agenttest.Option {
 	return agenttest.HCL(fmt.Sprintf(`retry_join = [%q], retry_interval = "1s"`, address))
 }
 
-// startDevelopmentAgent returns once the agent has a leader, and meanwhile has returned.
+// startDevelopmentAgent starts an agent in development mode, and runs meanwhile concurrently. It
+// returns when the agent has a leader and meanwhile has returned.
 func startDevelopmentAgent(t *testing.T, join string, meanwhile func()) *agenttest.Agent {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()

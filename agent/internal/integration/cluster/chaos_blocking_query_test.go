@@ -9,8 +9,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// Who waits for changes misses none, is told none twice, and never sees an index go back: while
-// leaders fail, agents restart, and an archive takes the place of the state.
+// Blocking queries must miss no change, return no change twice, and never see the index decrease,
+// even while leaders fail, agents restart and a snapshot is restored.
 func TestChaosReaders(t *testing.T) { agenttest.Virtual(t, testChaosReaders) }
 
 func testChaosReaders(t *testing.T) {
@@ -70,7 +70,7 @@ func testChaosReaders(t *testing.T) {
 	}
 }
 
-// restart stops agents, and starts them when all are down.
+// restart stops all the given agents, and then starts them again.
 func (x *trial) restart(agents ...*agenttest.Agent) {
 	for _, a := range agents {
 		if err := a.Stop(); err != nil {

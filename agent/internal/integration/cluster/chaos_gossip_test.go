@@ -33,7 +33,7 @@ const (
 	watchedFor, watchedLong = 15 * time.Second, 30 * time.Minute
 )
 
-// watched is how long false alarms are looked for.
+// watched returns how long a test watches for false failure detections or needless elections.
 func watched() time.Duration {
 	if *chaosTime < watchedFor {
 		return watchedFor
@@ -41,7 +41,7 @@ func watched() time.Duration {
 	return min(*chaosTime, watchedLong)
 }
 
-// gossiper is what a client agent is to others: a member of the pool.
+// gossiper opens a gossip pool member that stands in for an agent, without the rest of the agent.
 func gossiper(t *testing.T, i int, role string, filter gossip.Filter) *gossip.Pool {
 	t.Helper()
 	id := fmt.Sprintf("00000000-0000-0000-0000-%012d", i)
@@ -56,7 +56,7 @@ func gossiper(t *testing.T, i int, role string, filter gossip.Filter) *gossip.Po
 	return p
 }
 
-// closeAll closes pools, all at once: each waits a little for what it still sends.
+// closeAll closes the pools concurrently, because each waits briefly for its outgoing messages.
 func closeAll(pools []*gossip.Pool) {
 	var group sync.WaitGroup
 	for _, p := range pools {
@@ -65,7 +65,7 @@ func closeAll(pools []*gossip.Pool) {
 	group.Wait()
 }
 
-// allAlive says what a member misses of a pool whose members are all alive.
+// allAlive returns an error unless p knows exactly the given number of members, and all are alive.
 func allAlive(p *gossip.Pool, members int) error {
 	all := p.Members()
 	for _, m := range all {
@@ -79,8 +79,9 @@ func allAlive(p *gossip.Pool, members int) error {
 	return nil
 }
 
-// Members join three servers until there are two hundred, all at the same time:
-// each sees all, and the catalog has all. It uses real sockets, because only their backlogs and buffers can overflow.
+// TestChaosManyJoin lets gossip members join three servers simultaneously, for a total of two
+// hundred. Every member must see all others, and the catalog must list all of them. The test uses
+// real sockets, because only their backlogs and buffers can overflow.
 func TestChaosManyJoin(t *testing.T) {
 	needChaos(t)
 	c := agenttest.StartCluster(t, 3, 0)
@@ -147,7 +148,7 @@ func TestChaosManyJoin(t *testing.T) {
 	}
 }
 
-// counted counts the packets that pass a filter, and those that it loses.
+// counted wraps a gossip filter, and counts all packets and the lost packets.
 type counted struct {
 	gossip.Filter
 	gossip.Sockets
@@ -163,7 +164,8 @@ func (c *counted) Packet(from, to netip.AddrPort) []time.Duration {
 	return copies
 }
 
-// Twenty members lose every tenth packet, and none takes another for dead.
+// TestChaosNoFalseAlarms verifies that none of twenty members declares another dead while 10% of
+// the packets are lost.
 func TestChaosNoFalseAlarms(t *testing.T) { agenttest.Virtual(t, testChaosNoFalseAlarms) }
 
 func testChaosNoFalseAlarms(t *testing.T) {
@@ -236,8 +238,8 @@ func testChaosNoFalseAlarms(t *testing.T) {
 	}
 }
 
-// How often servers elect a leader without a cause, while clients use them and the
-// network loses packets.
+// TestChaosCauselessElections measures how often servers hold an election although the leader has
+// not failed, under load and packet loss.
 func TestChaosCauselessElections(t *testing.T) {
 	needChaos(t)
 	for _, multiplier := range []int{1, 5} {
@@ -259,7 +261,7 @@ func TestChaosCauselessElections(t *testing.T) {
 	}
 }
 
-// term is the highest of the servers' terms.
+// term returns the highest Raft term among the servers.
 func (x *trial) term() uint64 {
 	x.t.Helper()
 	highest := uint64(0)

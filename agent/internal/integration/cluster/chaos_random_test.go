@@ -22,9 +22,9 @@ const (
 	farthestJump = 48 * time.Hour
 )
 
-// Whatever is done to the network, the disks, the clocks and the agents: what the
-// clients saw can be explained, nothing acknowledged is lost, the servers have one
-// state, and all is well soon after all faults have ended.
+// TestChaosRandom injects random faults into the network, disks, clocks and agents. The clients'
+// history must pass its checks, no acknowledged write may be lost, and the servers must have the
+// same state. The cluster must recover soon after the faults end.
 func TestChaosRandom(t *testing.T) {
 	needChaos(t)
 	seed := integration.Seed(t)
@@ -59,7 +59,7 @@ func TestChaosRandom(t *testing.T) {
 	t.Logf("%d clusters with %d operations in %s", clusters, operations, time.Since(began).Round(time.Second))
 }
 
-// round does some things by chance, and lets the cluster heal.
+// round injects several random faults, and then lets the cluster recover.
 func (x *trial) round() {
 	stopped := map[*agenttest.Agent]bool{}
 	forgot := false // at most one server loses its memory or its seat before all is whole again
@@ -83,12 +83,13 @@ func (x *trial) round() {
 	x.sameState()
 }
 
-// any returns an agent by chance.
+// any returns a random element of agents.
 func (x *trial) any(agents []*agenttest.Agent) *agenttest.Agent {
 	return agents[x.random.IntN(len(agents))]
 }
 
-// stop stops an agent in order, for which its disk has to go on.
+// stop stops an agent gracefully. It first ends any fault of the agent's disk, which the shutdown
+// needs.
 func (x *trial) stop(a *agenttest.Agent, stopped map[*agenttest.Agent]bool) {
 	x.disks[a.Name].mend()
 	if err := a.Stop(); err != nil {
@@ -97,13 +98,13 @@ func (x *trial) stop(a *agenttest.Agent, stopped map[*agenttest.Agent]bool) {
 	stopped[a] = true
 }
 
-// rerun starts an agent that was stopped, which looks for all others.
+// rerun starts a stopped agent, which then tries to join all other agents.
 func (x *trial) rerun(a *agenttest.Agent) {
 	a.JoinVia(integration.Without(x.Agents(), a)...)
 	a.Rerun()
 }
 
-// act does one thing by chance.
+// act injects one random fault.
 func (x *trial) act(stopped map[*agenttest.Agent]bool, forgot *bool) {
 	a := x.any(x.Agents())
 	b := x.any(integration.Without(x.Agents(), a))
@@ -167,7 +168,8 @@ func (x *trial) act(stopped map[*agenttest.Agent]bool, forgot *bool) {
 	x.t.Logf("%7.3f %s", x.load.History.Now().Seconds(), what)
 }
 
-// forget lets a server lose its data or its seat.
+// forget wipes a server's data or removes the server from the Raft configuration, unless that has
+// already happened to a server in this round. It returns a description of the action.
 func (x *trial) forget(s *agenttest.Agent, stopped map[*agenttest.Agent]bool, forgot *bool) string {
 	if *forgot {
 		return "nothing"

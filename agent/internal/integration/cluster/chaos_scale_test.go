@@ -14,9 +14,9 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
-// TestChaosManyAgents starts a hundred client agents of three servers at the same time, or
-// two hundred when there is a minute or more. Each sees all the others, answers for the cluster, and has what was
-// registered with it in the catalog; and all of them stop at the same time.
+// TestChaosManyAgents starts 100 client agents of three servers simultaneously, or 200 if -chaos
+// allows a minute or more. Each agent must see all others, serve requests, and sync its
+// registrations to the catalog. Finally, all agents stop simultaneously.
 func TestChaosManyAgents(t *testing.T) {
 	needChaos(t)
 	// It measures the memory of the process, so it must not run beside other tests.

@@ -36,7 +36,7 @@ const (
 	faultTime = 2 * time.Second
 )
 
-// chaosSettings are those of all agents under faults.
+// chaosSettings is the configuration of all agents in the chaos tests.
 const chaosSettings = `
 performance {
 	raft_multiplier  = 1
@@ -45,7 +45,7 @@ performance {
 autopilot { server_stabilization_time = "300ms" }
 ` + agenttest.HolderSettings
 
-// trial is a cluster under load, and what can be done to it.
+// trial is a cluster under load, with the disks and clocks through which a test injects faults.
 type trial struct {
 	*agenttest.Cluster
 	t      *testing.T
@@ -55,14 +55,15 @@ type trial struct {
 	clocks map[string]*agenttest.Clock
 }
 
-// disk is that of a server, which can hang and fail.
+// disk injects faults into a server's storage. It can make writes hang or fail.
 type disk struct {
 	mu   sync.Mutex
 	held chan struct{} // closed when it goes on; nil while it does
 	err  error
 }
 
-// call is made before something is stored.
+// call is the hook that runs before each write. It blocks while the disk hangs, and returns an
+// error while the disk fails.
 func (d *disk) call() error {
 	d.mu.Lock()
 	held := d.held
@@ -75,7 +76,7 @@ func (d *disk) call() error {
 	return d.err
 }
 
-// hang lets nothing be stored until mend.
+// hang blocks all writes until mend is called.
 func (d *disk) hang() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -84,7 +85,7 @@ func (d *disk) hang() {
 	}
 }
 
-// fail refuses to store anything until mend.
+// fail makes all writes fail until mend is called.
 func (d *disk) fail() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -161,7 +162,8 @@ func (x *trial) within(limit time.Duration, what string, check func() error) {
 	}
 }
 
-// awaitProgress waits until each of some agents carries out operations.
+// awaitProgress waits until each of the given agents has completed some more operations of the
+// load.
 func (x *trial) awaitProgress(agents ...*agenttest.Agent) {
 	x.t.Helper()
 	begin := map[string]int{}
@@ -178,7 +180,7 @@ func (x *trial) awaitProgress(agents ...*agenttest.Agent) {
 	}
 }
 
-// another waits until a server leads that is none of some.
+// another waits until a server other than the given ones is the leader, and returns that server.
 func (x *trial) another(not ...*agenttest.Agent) *agenttest.Agent {
 	x.t.Helper()
 	var leader *agenttest.Agent
@@ -194,8 +196,8 @@ func (x *trial) another(not ...*agenttest.Agent) *agenttest.Agent {
 	return leader
 }
 
-// awaitWhole waits until all servers vote, and all agents answer and see each
-// other.
+// awaitWhole waits until all servers are voters, and all agents respond and see each other as
+// alive.
 func (x *trial) awaitWhole() {
 	x.t.Helper()
 	began := time.Now()
@@ -209,7 +211,8 @@ func (x *trial) awaitWhole() {
 	x.t.Logf("whole after %s", time.Since(began).Round(10*time.Millisecond))
 }
 
-// whole says what an agent misses of a whole cluster.
+// whole returns an error unless the agent reports that all servers are voters and all members are
+// alive.
 func (x *trial) whole(ctx context.Context, a *agenttest.Agent) error {
 	voters, err := votersSeenBy(ctx, a)
 	if err != nil {
@@ -260,7 +263,7 @@ func membersSeenBy(ctx context.Context, a *agenttest.Agent) (map[string]gossip.S
 	return out, nil
 }
 
-// votersSeenBy names the servers that vote, as an agent sees it.
+// votersSeenBy returns the names of the Raft voters, as an agent reports them.
 func votersSeenBy(ctx context.Context, a *agenttest.Agent) ([]string, error) {
 	var got struct {
 		Servers []struct {
@@ -287,7 +290,7 @@ func votersSeenBy(ctx context.Context, a *agenttest.Agent) ([]string, error) {
 	return out, nil
 }
 
-// heal makes all well again, and waits until it is.
+// heal ends all network and disk faults, and waits until the cluster has recovered.
 func (x *trial) heal() {
 	x.t.Helper()
 	x.Net.Heal()
@@ -298,12 +301,13 @@ func (x *trial) heal() {
 	x.awaitProgress(x.used()...)
 }
 
-// used lists the agents that clients use: those that were there at first.
+// used returns the agents that the load's clients use, which are those that the cluster started
+// with.
 func (x *trial) used() []*agenttest.Agent {
 	return slices.DeleteFunc(x.Agents(), func(a *agenttest.Agent) bool { return x.disks[a.Name] == nil })
 }
 
-// hold waits for as long as a fault lasts at least.
+// hold waits for faultTime, the minimum duration of a fault.
 func (x *trial) hold() {
 	timer := time.NewTimer(faultTime)
 	defer timer.Stop()
@@ -313,7 +317,8 @@ func (x *trial) hold() {
 	}
 }
 
-// sameState waits until all servers have one state, while nobody writes.
+// sameState pauses the load, and waits until all servers have the same state and all blocking
+// queries are up to date.
 func (x *trial) sameState() {
 	x.t.Helper()
 	x.load.Pause()
@@ -326,7 +331,8 @@ func (x *trial) sameState() {
 	}
 }
 
-// finish checks all that the clients saw.
+// finish waits for the history to have at least fewest operations, stops the load, and checks the
+// history.
 func (x *trial) finish(fewest int) int {
 	x.t.Helper()
 	for deadline := time.Now().Add(progressLimit); x.load.History.Len() < fewest && time.Now().Before(deadline) && !x.t.Failed(); {
@@ -352,14 +358,15 @@ func names(agents []*agenttest.Agent) []string {
 	return out
 }
 
-// part cuts some agents off from all others.
+// part partitions the given agents from all other agents, and returns the other agents.
 func (x *trial) part(some ...*agenttest.Agent) (others []*agenttest.Agent) {
 	others = integration.Without(x.Agents(), some...)
 	x.Net.Part(names(some), names(others))
 	return others
 }
 
-// A leader that is cut off is replaced, and learns what happened meanwhile.
+// partLeader partitions the leader from the other agents. They must elect a new leader and make
+// progress, and the old leader must step down.
 func partLeader(x *trial) {
 	old := x.Leader()
 	others := x.part(old)
@@ -370,7 +377,8 @@ func partLeader(x *trial) {
 	}
 }
 
-// cutOneWay loses all that one agent sends, or all that is sent to it.
+// cutOneWay drops all traffic from an agent if sends is set, and otherwise all traffic to the
+// agent.
 func (x *trial) cutOneWay(a *agenttest.Agent, sends bool) {
 	for _, other := range integration.Without(x.Agents(), a) {
 		if sends {
@@ -381,8 +389,8 @@ func (x *trial) cutOneWay(a *agenttest.Agent, sends bool) {
 	}
 }
 
-// A leader whom nobody hears, or who hears nobody, is replaced; without such a
-// follower the others go on.
+// oneWay returns a fault that cuts the traffic of the leader or a follower in one direction. Such a
+// leader must be replaced, and the other agents must keep working in either case.
 func oneWay(leader, sends bool) func(x *trial) {
 	return func(x *trial) {
 		cut := x.Leader()
@@ -397,26 +405,27 @@ func oneWay(leader, sends bool) func(x *trial) {
 	}
 }
 
-// A third of all packets is lost, also of connections.
+// lossy drops 30% of the gossip packets, and delays 30% of the writes to connections as if their
+// packets were lost.
 func lossy(x *trial) {
 	x.Net.Packets(0.3, 0.05)
 	x.Net.Stall(0.3)
 	x.awaitProgress(x.Agents()...)
 }
 
-// Everything takes 200 ms each way.
+// late delays all traffic by 200 ms in each direction.
 func late(x *trial) {
 	x.Net.Delay(200*time.Millisecond, 0)
 	x.awaitProgress(x.Agents()...)
 }
 
-// chaosFault is something that is done to a cluster under load.
+// chaosFault is a named fault that a test injects into a cluster under load.
 type chaosFault struct {
 	name string
 	do   func(x *trial)
 }
 
-// run does one after the other, and lets the cluster heal each time.
+// run injects the faults one at a time, and lets the cluster recover after each.
 func (x *trial) run(faults ...chaosFault) {
 	for _, f := range faults {
 		began := time.Now()
@@ -460,8 +469,8 @@ func testChaosBadNetwork(t *testing.T) {
 	x.finish(500)
 }
 
-// A minority that is cut off, with client agents on its side, does nothing; the
-// majority changes who takes part meanwhile.
+// TestChaosFiveServers partitions a minority of the servers, together with some client agents. The
+// minority must make no progress, while the majority changes the Raft membership.
 func TestChaosFiveServers(t *testing.T) { agenttest.Virtual(t, testChaosFiveServers) }
 
 func testChaosFiveServers(t *testing.T) {
@@ -483,8 +492,8 @@ func testChaosFiveServers(t *testing.T) {
 	x.finish(1000)
 }
 
-// changeMembers adds a server, takes one of those out that are cut off, and forces
-// another to leave.
+// changeMembers partitions two followers. It then adds a server, removes one of the two from Raft,
+// and forces the other to leave.
 func changeMembers(x *trial) {
 	followers := x.Followers()
 	away := followers[:2]
@@ -531,8 +540,8 @@ func needChaos(t *testing.T) {
 	}
 }
 
-// All servers come back at new addresses, two of them at each other's, while a
-// client agent looks for them. They know only where all were before.
+// TestChaosServersSwap restarts all servers at new addresses, with two of them swapping addresses,
+// while a client agent looks for them. The agents know only the old addresses.
 func TestChaosServersSwap(t *testing.T) { agenttest.Virtual(t, testChaosServersSwap) }
 
 func testChaosServersSwap(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 // failoverTime is how long a request to a silent server may take, in virtual time.
 const failoverTime = 2 * time.Second
 
-// A server that says nothing at all is not the end of a client agent's reads:
-// others are asked within the hold time, and next time they are asked first.
+// A server that stops responding must not make a client agent's reads fail. The agent must try
+// other servers within rpc_hold_timeout, and prefer those servers for later reads.
 func TestClientAsksAnotherThanSilentServers(t *testing.T) {
 	agenttest.Virtual(t, testClientAsksAnotherThanSilentServers)
 }
@@ -39,8 +39,8 @@ func testClientAsksAnotherThanSilentServers(t *testing.T) {
 	}
 }
 
-// A change that was sent to a server which then says nothing at all may have been made:
-// it fails soon, and says so, and the next ones go to another server.
+// A write to a server that stops responding may or may not have taken effect. The write must fail
+// soon with an error that says so, and later writes must go to another server.
 func TestClientWritesElsewhereThanToSilentServers(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testClientWritesElsewhereThanToSilentServers)

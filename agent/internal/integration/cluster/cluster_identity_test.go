@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// Two servers that have each begun a cluster alone, a moment ago, do not grow into
-// one: a join says so at once, whichever of them is asked, and so do both logs.
+// Two servers that have just bootstrapped separate clusters must not merge. A join must fail at
+// once in either direction, and both servers must log the reason.
 func TestFreshServersThatJoinStayApart(t *testing.T) {
 	agenttest.Virtual(t, testFreshServersThatJoinStayApart)
 }
@@ -48,8 +48,8 @@ func testFreshServersThatJoinStayApart(t *testing.T) {
 	}
 }
 
-// A server that was taken out of Raft while it was away belongs to the cluster all
-// the same, though it does not know yet which that is: its log has no snapshot.
+// A server that was removed from Raft while it was down still belongs to the cluster, and must be
+// added again. It does not know its cluster ID when it starts, because its log has no snapshot.
 func TestRemovedServerIsAddedAgain(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testRemovedServerIsAddedAgain)

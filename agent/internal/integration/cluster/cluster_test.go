@@ -257,7 +257,7 @@ func testClientAnswersWhileServersAreGone(t *testing.T) {
 	}
 }
 
-// digSRV asks an agent for the instances of a service and wants one at least.
+// digSRV sends an SRV query to an agent, and returns an error unless the answer has a record.
 func digSRV(a *agenttest.Agent, name string) error {
 	q := new(dns.Msg)
 	q.SetQuestion(name, dns.TypeSRV)
@@ -268,8 +268,8 @@ func digSRV(a *agenttest.Agent, name string) error {
 	return err
 }
 
-// Two clusters do not grow into one, whoever joins whom, and a client agent stays
-// with its own.
+// Two clusters must not merge, whichever agent starts the join. A client agent must stay in its own
+// cluster.
 func TestClustersStayApart(t *testing.T) { agenttest.Virtual(t, testClustersStayApart) }
 
 func testClustersStayApart(t *testing.T) {

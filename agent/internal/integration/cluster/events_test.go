@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// An event reaches every agent once, servers and clients, if it is meant for it, and as a
-// whole if it is as large as it may be.
+// A user event must reach every server and client agent that it targets exactly once. An event of
+// the maximum size must arrive intact.
 func TestEventsReachThoseTheyAreFor(t *testing.T) {
 	agenttest.Virtual(t, testEventsReachThoseTheyAreFor)
 }

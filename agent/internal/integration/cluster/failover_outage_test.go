@@ -11,8 +11,9 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// A prepared query has an empty result only if all of its datacenters say so. While one is silent, a client
-// agent keeps that datacenter's instances, and no others.
+// A prepared query may return an empty result only if all of its datacenters report no instances.
+// While one datacenter does not respond, a client agent keeps that datacenter's cached instances,
+// and no others.
 func TestFailoverToSilentDatacenter(t *testing.T) {
 	agenttest.Virtual(t, testFailoverToSilentDatacenter)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// asker asks an agent to run jobs, as any client can.
+// asker submits remote execution jobs through an agent's HTTP API, as any client could.
 type asker struct {
 	*testing.T
 	agent *agenttest.Agent
@@ -30,7 +30,7 @@ func (a asker) do(method, path, body string) string {
 	return text
 }
 
-// send sends a job and returns what its keys begin with, and its session.
+// send submits a job, and returns the prefix of the job's keys and its session.
 func (a asker) send(job string) (root, session string) {
 	a.Helper()
 	var created struct{ ID string }
@@ -52,7 +52,8 @@ func (a asker) fire(e jobs.Event) {
 	a.do("PUT", "/v1/event/fire/"+jobs.EventName, string(payload))
 }
 
-// await waits for a key of the node, and returns its value.
+// await waits until the node n1 has written a key under the job's prefix, and returns the key's
+// value.
 func (a asker) await(root, key string) (value string) {
 	a.Helper()
 	agenttest.Eventually(a.T, "the node writes "+key, func() error {

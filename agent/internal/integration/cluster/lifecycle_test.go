@@ -24,8 +24,8 @@ import (
 	"github.com/muster-sd/muster/agent/version"
 )
 
-// eventually asks for a path until its answer is as wanted. Each question but
-// the first waits at the agent for a change.
+// eventually requests a path until wanted accepts the response. Every request after the first is a
+// blocking query.
 func eventually(t *testing.T, a *agenttest.Agent, path string, wanted func(integration.Response) bool) integration.Response {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -159,8 +159,8 @@ func TestAPartThatFailsEndsTheAgent(t *testing.T) {
 	}
 }
 
-// An error about the data directory says which setting named it, and a client agent
-// that is given a server's says so.
+// An error about the data directory must say where data_dir was set. A client agent that is given a
+// server's data directory must report that.
 func TestDataDirectoryIsNamed(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -355,13 +355,12 @@ func testReload(t *testing.T) {
 	}
 }
 
-// goneWithin is how long an agent that is cut off from all others may take to
-// leave or to stop. It takes three seconds at most, and a server that leaves five
-// more, since it heard the others a moment ago and waits for them to take it out of
-// Raft.
+// goneWithin is how long an isolated agent may take to leave or stop. That takes at most three
+// seconds. A leaving server takes five more, because it has recently heard from the other servers
+// and waits for them to remove it from Raft.
 const goneWithin = 10 * time.Second
 
-// An agent that nobody hears does not wait for an answer for long.
+// An isolated agent must leave or stop promptly, without waiting long for other agents to respond.
 func TestCutOffAgentsEndSoon(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(t *testing.T, a *agenttest.Agent){

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// scrape asks an agent as Prometheus does, and returns the lines by what is before the value.
+// scrape requests an agent's metrics as Prometheus does. It returns the samples, keyed by metric
+// name and labels.
 func scrape(t *testing.T, a *agenttest.Agent) map[string]string {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, a.URL("/v1/agent/metrics"), nil)

@@ -16,8 +16,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// An agent whose ID is another's writes nothing to the catalog while that one is there,
-// and takes its place once it is gone.
+// An agent with a duplicate node ID must write nothing to the catalog while the ID's owner is
+// alive. It must take over the ID once the owner is gone.
 func TestAgentThatIsRefusedWritesNothing(t *testing.T) {
 	agenttest.Virtual(t, testAgentThatIsRefusedWritesNothing)
 }
@@ -80,10 +80,11 @@ func testAgentThatIsRefusedWritesNothing(t *testing.T) {
 	c.Eventually("it has the place", func() error { return stands(second.Name) })
 }
 
-// place is what a cluster must know of an agent: all by its name of now.
+// place holds the node ID and the service that the cluster must list under an agent's current name.
 type place struct{ ID, Service string }
 
-// inPlace compares what an agent has for members, nodes and instances with what is so.
+// inPlace returns an error unless the members, nodes and instances that an agent reports match
+// want, which is keyed by node name.
 func inPlace(t *testing.T, at *agenttest.Agent, want map[string]place) error {
 	t.Helper()
 	var members []struct {
@@ -122,8 +123,8 @@ func inPlace(t *testing.T, at *agenttest.Agent, want map[string]place) error {
 	return nil
 }
 
-// Agents that come back by other names, one after the other or all at once, are found
-// by those alone: with their services, and servers with their votes.
+// Agents restart with new node names, either one at a time or all at once. They must be listed only
+// under the new names and keep their services, and servers must remain voters.
 func TestRenamedAgents(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testRenamedAgents)

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-sd/muster/agent/operator"
 )
 
-// A number of voters that there are not is taken, for servers to come, and not
-// without a word.
+// Autopilot must accept a MinQuorum above the current number of voters, since more servers may join
+// later, but must warn about it.
 func TestMinQuorumAboveTheVoters(t *testing.T) { agenttest.Virtual(t, testMinQuorumAboveTheVoters) }
 
 func testMinQuorumAboveTheVoters(t *testing.T) {

@@ -100,7 +100,8 @@ func TestForceLeaveRemovesAVoter(t *testing.T) {
 	}
 }
 
-// After a restart of all servers, gossip knows nothing about the one that stays down.
+// All three servers stop, and only two restart. They must serve writes although gossip knows
+// nothing about the third server.
 func TestQuorumWorksWithoutTheThirdServer(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 0)

@@ -12,9 +12,9 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// manyReadAtOnce has many clients of each agent change a key and an instance of their
-// own and read them at the same agent: each reads what it wrote, whether it is new,
-// as before, or gone.
+// manyReadAtOnce runs many clients at each agent. Each client changes its own key and instance, and
+// reads them back from the same agent. It must always see its last write, whether that set a new
+// value, repeated a value or deleted it.
 func manyReadAtOnce(t *testing.T, agents []*agenttest.Agent) {
 	t.Helper()
 	var group sync.WaitGroup

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// A server that lags behind says that, and not that nobody leads; who asks it
-// through a client agent is answered by another.
+// A lagging server must report that it is not ready, instead of reporting that there is no leader.
+// A client agent that gets this error must use another server.
 func TestServerThatLagsSaysThatItIsNotReady(t *testing.T) {
 	agenttest.Virtual(t, testServerThatLagsSaysThatItIsNotReady)
 }

@@ -50,9 +50,9 @@ func TestAServerThatWasAwayForTooLongDoesNotStart(t *testing.T) {
 	}
 }
 
-// An agent does not notice by itself that its node was removed from the catalog. What is
-// registered with it is back soon after the leader found that out, and not only at the next
-// regular comparison.
+// An agent does not notice by itself that its node was removed from the catalog. Its services must
+// return soon after the leader notices the removal, and not only at the agent's next periodic
+// anti-entropy sync.
 func TestRemovedNodeComesBackWithItsServices(t *testing.T) {
 	agenttest.Virtual(t, testRemovedNodeComesBackWithItsServices)
 }
@@ -81,7 +81,7 @@ func testRemovedNodeComesBackWithItsServices(t *testing.T) {
 	c.Eventually("the instance is back", stands)
 }
 
-// hasCheck tells whether a node has a check in the catalog.
+// hasCheck returns an error unless the catalog has the given check for the node.
 func hasCheck(t *testing.T, at *agenttest.Agent, node, id string) error {
 	t.Helper()
 	var checks []struct{ CheckID string }

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// Each part that can refuse does so when those before it have taken their new
-// settings over already.
+// A failed reload must change nothing. In each case, one component rejects the configuration after
+// earlier components have already applied their new settings.
 func TestReloadOfWhatCannotBeAcceptedChangesNothing(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -92,7 +92,7 @@ func TestReloadOfWhatCannotBeAcceptedChangesNothing(t *testing.T) {
 	}
 }
 
-// What a check said last stands while others come and go.
+// A check must keep its last result when a reload adds or removes other checks.
 func TestReloadKeepsWhatChecksSaid(t *testing.T) { agenttest.Virtual(t, testReloadKeepsWhatChecksSaid) }
 
 func testReloadKeepsWhatChecksSaid(t *testing.T) {
@@ -173,7 +173,7 @@ func testReloadOfLimitsAndSwitches(t *testing.T) {
 	}
 }
 
-// What is as it was is not written to the catalog again.
+// A reload must not write unchanged registrations to the catalog again.
 func TestReloadWithoutChangesSyncsNothing(t *testing.T) {
 	agenttest.Virtual(t, testReloadWithoutChangesSyncsNothing)
 }

@@ -36,8 +36,10 @@ func TestRestartOrders(t *testing.T) {
 	}
 }
 
-// Every order of shutdown meets every mix of stop and leave, and every order of start. With -short, each order meets one mix,
-// because the others run the same code, and take minutes under the race detector.
+// TestAllRestartOrders restarts three servers in every combination of shutdown order, stopping or
+// leaving, and start order. With -short, each shutdown order is tested with only one mix of
+// stopping and leaving. The other mixes run the same code, and take minutes under the race
+// detector.
 func TestAllRestartOrders(t *testing.T) {
 	parallel.Long(t)
 	orders := []string{"abc", "acb", "bac", "bca", "cab", "cba"}
@@ -172,7 +174,8 @@ func shutDown(t *testing.T, leave bool, servers ...*agenttest.Agent) {
 	}
 }
 
-// With the ID of the only remaining voter, a server that left would elect itself.
+// A server that has left must not start with the node ID of the only remaining voter, because it
+// would then elect itself leader.
 func TestServerThatLeftCannotTakeTheVotersID(t *testing.T) {
 	parallel.Long(t)
 	root := t.TempDir()

@@ -12,9 +12,9 @@ import (
 	"github.com/muster-sd/muster/agent/membership"
 )
 
-// The only server of a cluster is killed, loses its data and is started again before
-// anybody misses it: the client agent moves over to the cluster that it then begins,
-// with all that is registered at it, and says just that.
+// The only server is killed, loses its data, and restarts before gossip notices its absence. The
+// client agent must move to the server's new cluster with all its registrations, and log only that
+// move.
 func TestReplacedServerKeepsItsClients(t *testing.T) {
 	agenttest.Virtual(t, testReplacedServerKeepsItsClients)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// Scripts read these keys.
+// Users' scripts read certain keys of the agent's statistics, so those keys must stay present.
 func TestStatsHaveTheKeysThatScriptsRead(t *testing.T) {
 	agenttest.Virtual(t, testStatsHaveTheKeysThatScriptsRead)
 }

@@ -63,7 +63,8 @@ func TestFailedWriteDoesNotUndoALaterOne(t *testing.T) {
 	}
 }
 
-// A create-only write returns false if it is executed twice.
+// Writes must take effect exactly once across elections. The test uses create-only writes, which
+// return false if they are executed twice.
 func TestWritesSurviveElections(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, func(t *testing.T) {

@@ -25,8 +25,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// peers are what checks of each kind look at. All are in one state at a time:
-// 0 is passing, 1 warning, 2 critical.
+// peers holds the endpoints that the different kinds of health checks probe. All endpoints share
+// one state: 0 is passing, 1 is warning and 2 is critical.
 type peers struct {
 	t       *testing.T
 	state   atomic.Int32
@@ -72,7 +72,7 @@ func startPeers(t *testing.T) *peers {
 	return p
 }
 
-// set takes all into a state.
+// set puts all endpoints into the given state.
 func (p *peers) set(state int32) {
 	p.t.Helper()
 	p.state.Store(state)
@@ -124,14 +124,14 @@ func (p *peers) listen() {
 	}(p.udp)
 }
 
-// kindOfCheck is a check of one kind, and how it goes.
+// kindOfCheck is the test case for one kind of health check.
 type kindOfCheck struct {
 	name, check string // the check as JSON, without its interval
 	warns       bool   // whether the kind knows a warning
 }
 
-// A check of each kind, on a real listener, goes through its states, and DNS and
-// HTTP follow.
+// TestEachKindOfCheckDecidesWhoAnswers moves a check of each kind through its statuses, against
+// real listeners. DNS and the HTTP API must reflect each status.
 func TestEachKindOfCheckDecidesWhoAnswers(t *testing.T) {
 	parallel.Long(t)
 	const interval = time.Second
@@ -187,8 +187,8 @@ func TestEachKindOfCheckDecidesWhoAnswers(t *testing.T) {
 	}
 }
 
-// shows reports why an agent does not show a service in a state, in DNS as over
-// HTTP.
+// shows returns an error unless both DNS and the HTTP API of the agent reflect the wanted status of
+// a service.
 func shows(a *agenttest.Agent, service, want string) error {
 	response, err := http.Get(a.URL("/v1/health/service/" + service + "?wait=50ms&index=1"))
 	if err != nil {

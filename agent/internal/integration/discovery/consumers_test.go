@@ -18,7 +18,8 @@ import (
 	"github.com/muster-sd/muster/api/client"
 )
 
-// consumerIdle is short, because each second of a virtual cluster costs CPU time.
+// consumerIdle is the time after which a consumer counts as idle in these tests. It is short,
+// because each second of a virtual cluster costs CPU time.
 const consumerIdle = 5 * time.Second
 
 func consumersAt(t *testing.T, a *agenttest.Agent, config api.Config, o client.ConsumerOptions) *client.Consumers {
@@ -42,7 +43,8 @@ func consumersAt(t *testing.T, a *agenttest.Agent, config api.Config, o client.C
 	return result
 }
 
-// expectConsumers requires the outcome, followed by the start of each consumer, unknown agent and available instance.
+// expectConsumers checks whether r is confirmed. It also compares want with the beginnings of the
+// descriptions of r's consumers, unknown agents and available instances, in that order.
 func expectConsumers(t *testing.T, r *client.Consumers, confirmed bool, want ...string) {
 	t.Helper()
 	var got []string
@@ -65,7 +67,8 @@ func waitFor(t *testing.T, a *agenttest.Agent, id string, wait time.Duration) *c
 	return consumersAt(t, a, api.Config{}, client.ConsumerOptions{ID: id, Wait: wait})
 }
 
-// startWeb registers three instances, and waits until all records cover consumerIdle.
+// startWeb registers three instances of "web", and waits until every agent has recorded its
+// consumers for at least consumerIdle.
 func startWeb(t *testing.T, a *agenttest.Agent) {
 	t.Helper()
 	for i := 1; i <= 3; i++ {
@@ -270,7 +273,8 @@ func testConsumersOfFaultyAgents(t *testing.T) {
 	expectConsumers(t, waitFor(t, s, "web-1", time.Minute), true)
 }
 
-// A wait continues whichever server is cut off: the one that collects, the leader, or another.
+// A wait for consumers must continue whichever server is partitioned: the server that collects the
+// agents' reports, the leader, or another server.
 func TestConsumersWaitSurvivesFailover(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 1)

@@ -18,7 +18,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/containers/dockertest"
 )
 
-// BenchmarkLabels measures what labelled containers cost a server process that follows a mock engine.
+// BenchmarkLabels measures the cost of registering containers by their labels, in a server process
+// that watches a mock Docker engine.
 func BenchmarkLabels(b *testing.B) {
 	b.Cleanup(proctest.RemoveBuilds)
 	app := httptest.NewServer(http.NotFoundHandler())
@@ -30,7 +31,8 @@ func BenchmarkLabels(b *testing.B) {
 	b.Run("idle/500", func(b *testing.B) { benchmarkIdle(b, 500, port) })
 }
 
-// benchmarkStops reports the time from a stop's event to DNS, and the agent's CPU time until then.
+// benchmarkStops reports the time from a container's stop event until DNS omits the container, and
+// the agent's CPU time in that period.
 func benchmarkStops(b *testing.B, count, port int) {
 	engine, a := startLabelled(b, count, port)
 	var delays, costs []time.Duration
@@ -51,7 +53,9 @@ func benchmarkStops(b *testing.B, count, port int) {
 	b.ReportMetric(1000*costs[len(costs)/2].Seconds(), "median-cpu-ms")
 }
 
-// benchmarkIdle compares the agent with one that has the same instances and TCP checks in a file, for a minute in each iteration.
+// benchmarkIdle compares the CPU time of two idle agents, for a minute per iteration. One gets its
+// instances from container labels, and the other has the same instances and TCP checks in its
+// configuration file.
 func benchmarkIdle(b *testing.B, count, port int) {
 	var hcl strings.Builder
 	for i := range count {
@@ -98,7 +102,8 @@ func awaitAnswers(b *testing.B, a *proctest.Agent, service string, want int) {
 	b.Fatalf("%s does not have %d addresses", service, want)
 }
 
-// cpuTimeOf adds up the threads' times, which are more precise than that of the process.
+// cpuTimeOf returns an agent's CPU time. It adds up the times of the threads, which the kernel
+// reports more precisely than the process's total.
 func cpuTimeOf(a *proctest.Agent) (sum time.Duration) {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", a.Pid())) // the pattern is valid
 	for _, path := range threads {

@@ -16,7 +16,7 @@ import (
 
 const dockerServices = "docker_services = true"
 
-// useEngine points the environment at an engine.
+// useEngine serves a mock Docker engine, and points DOCKER_HOST at it.
 func useEngine(t testing.TB, engine http.Handler) {
 	server := httptest.NewServer(engine)
 	t.Cleanup(server.Close)

@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// Agents find out how far they are from each other, and lists at any of them begin with what
-// is near.
+// TestWhatIsNearComesFirst verifies that agents estimate their network distances, and that every
+// agent can sort results with the nearest nodes first.
 func TestWhatIsNearComesFirst(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testWhatIsNearComesFirst)

@@ -16,7 +16,8 @@ import (
 	"github.com/muster-sd/muster/api/client"
 )
 
-// expectFindings asks like a wait that began at some time, for three seconds, and compares the last result.
+// expectFindings polls /v1/drain-checks for three seconds, as a client would that has been waiting
+// from the time since. It compares the last response with want.
 func expectFindings(t *testing.T, a *agenttest.Agent, target string, since time.Time, want string) {
 	t.Helper()
 	var got client.DrainChecks

@@ -17,8 +17,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// TestEncryptedDNS asks over TLS and HTTPS. Clients of HTTPS need a certificate here, and those
-// of DNS over TLS do not.
+// TestEncryptedDNS sends DNS queries over TLS and over HTTPS. In this configuration, only HTTPS
+// requires a client certificate.
 func TestEncryptedDNS(t *testing.T) {
 	t.Parallel()
 	ca := certstest.NewAuthority(t, "ca")

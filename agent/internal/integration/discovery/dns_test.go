@@ -10,8 +10,9 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// While a client agent leaves, its DNS goes on with the instances of others, and never says
-// that there are none of its own: it may be back in a moment, and load balancers believe it.
+// While a client agent leaves the cluster, its DNS server must keep returning the instances of
+// other nodes. It must never deny that the agent's own services exist, because the agent may be
+// back in a moment and load balancers would act on that answer.
 func TestDNSOfAnAgentThatLeaves(t *testing.T) { agenttest.Virtual(t, testDNSOfAnAgentThatLeaves) }
 
 func testDNSOfAnAgentThatLeaves(t *testing.T) {
@@ -45,7 +46,7 @@ func testDNSOfAnAgentThatLeaves(t *testing.T) {
 	}
 }
 
-// An agent forwards to another one from the reload on that names it.
+// An agent must start forwarding DNS queries as soon as a reload adds a recursor.
 func TestRecursorsComeWithAReload(t *testing.T) {
 	other := agenttest.Start(t, agenttest.HCL(`domain = "example.com"`))
 	a := agenttest.Start(t)

@@ -215,7 +215,8 @@ func TestDoctorDuringADeployment(t *testing.T) {
 	})
 }
 
-// Explaining a name must not count as another failed query.
+// When the doctor looks up a missing DNS name to explain it, that lookup must not count as another
+// failed query.
 func TestDoctorForgetsAMissingName(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		a := agenttest.Start(t)

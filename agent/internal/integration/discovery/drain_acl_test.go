@@ -15,7 +15,8 @@ import (
 	"github.com/muster-sd/muster/api/client"
 )
 
-// hostWithSecrets is a node with the service web, and two services that the returned token may not read.
+// hostWithSecrets starts a cluster with a node that has the service web and two secret services.
+// The returned token may not read the secret services.
 func hostWithSecrets(t *testing.T) (c *agenttest.Cluster, token string) {
 	c = agenttest.StartCluster(t, 3, 1, integration.DefaultDeny()...)
 	s := c.Leader()
@@ -32,7 +33,8 @@ func hostWithSecrets(t *testing.T) (c *agenttest.Cluster, token string) {
 	return c, token
 }
 
-// requestAs returns the body of a response, which must have a status and must not name a secret.
+// requestAs sends a request with a token, and returns the response body. The response must have the
+// given status, and must not reveal a secret service.
 func requestAs(t *testing.T, a *agenttest.Agent, token, request string, status int) string {
 	t.Helper()
 	parts := strings.SplitN(request+" ", " ", 3)

@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// Readers of checks see a drain as maintenance, and nothing else acts on it.
+// A drain must appear as a maintenance check to clients that read health checks, and must not
+// trigger anything else that reacts to checks.
 func TestDrainCheck(t *testing.T) { agenttest.Virtual(t, testDrainCheck) }
 
 func testDrainCheck(t *testing.T) {

@@ -78,7 +78,8 @@ func TestWhyDNS(t *testing.T) {
 	}
 }
 
-// TestWhyDNSShowsWhatBothMaySee asks with tokens that may see more and less than DNS.
+// TestWhyDNSShowsWhatBothMaySee requests the explanation of a DNS answer with tokens that have more
+// and fewer permissions than the agent's DNS token.
 func TestWhyDNSShowsWhatBothMaySee(t *testing.T) { agenttest.Virtual(t, testWhyDNSShowsWhatBothMaySee) }
 
 func testWhyDNSShowsWhatBothMaySee(t *testing.T) {

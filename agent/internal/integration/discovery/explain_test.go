@@ -15,7 +15,7 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// whyOf asks an agent for the reasons of a service.
+// whyOf returns an agent's explanation of a service from /v1/catalog/why.
 func whyOf(t *testing.T, a *agenttest.Agent, service string) *api.ServiceReasons {
 	t.Helper()
 	var out api.ServiceReasons

@@ -20,7 +20,9 @@ const (
 	writesWeb    = readsCatalog + `service "web" { policy = "write" }`
 )
 
-// registerExternal adds an instance that no agent vouches for, so that a hold would keep it.
+// registerExternal registers an instance directly in the catalog, without an agent. If the servers
+// lose such an instance, no agent's sync can confirm the loss, so a hold would keep it in the
+// client agents' cached results.
 func registerExternal(t *testing.T, server *agenttest.Agent, service, address string) {
 	t.Helper()
 	server.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": %q, "Address": %[1]q, "Service": {"Service": %q}}`, address, service))
@@ -57,7 +59,8 @@ func stopAgents(t *testing.T, agents ...*agenttest.Agent) {
 	}
 }
 
-// recoverableCluster has one server and one client agent. Its function stops that server, and recovers it with all its data.
+// recoverableCluster starts one server and one client agent. recoverServer stops the server, and
+// starts it again through a recovery that keeps all its data.
 func recoverableCluster(t *testing.T, options ...agenttest.Option) (server, client *agenttest.Agent, recoverServer func()) {
 	dir := t.TempDir()
 	c := agenttest.StartCluster(t, 1, 0, append(slices.Clone(options), agenttest.OnDisk(dir))...)
@@ -113,7 +116,9 @@ func TestTokenDeletedAfterARecoveryIsDenied(t *testing.T) {
 	})
 }
 
-// A former server gossips before it announces its cluster ID. An empty server without a quorum stays in that state.
+// A server of the cluster from before a recovery joins gossip before it announces its cluster ID,
+// and a client agent must not use it meanwhile. The test imitates that state with an empty server
+// that has no quorum.
 func TestClientOfARecoveredClusterAvoidsServersWithoutAClusterID(t *testing.T) {
 	for _, c := range []struct {
 		recovered bool

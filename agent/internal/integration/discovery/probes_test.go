@@ -11,13 +11,15 @@ import (
 
 const probeAll = `check_probe_cidrs = ["10.0.0.0/8"]`
 
-// startPod starts an application at another address. It is a server of its own cluster, which a test can stop.
+// startPod starts a stand-in for an application at another IP address, and returns the registration
+// for it. The stand-in is an agent with its own cluster, so that a test can stop it.
 func startPod(t *testing.T) (pod *agenttest.Agent, registration string) {
 	pod = agenttest.Start(t, agenttest.Address("10.0.0.9"))
 	return pod, integration.WebInstance(1, fmt.Sprintf(`"TCP": %q, "Interval": "1h", "Timeout": "1s"`, pod.ServerAddr()))
 }
 
-// registerPod waits for the check's first success, because a member spreads the first runs.
+// registerPod registers the pod, and waits for its check to pass. The wait is needed because
+// members of a shared node stagger the first runs of checks.
 func registerPod(t *testing.T, c *integration.Balanced, registration string) {
 	c.Put(integration.RegisterPath, registration)
 	c.Eventually("the pod passes", func() error {

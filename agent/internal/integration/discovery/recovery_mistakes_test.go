@@ -65,7 +65,9 @@ func TestTokenIsDatedByItsOwnCreation(t *testing.T) {
 	})
 }
 
-// The agent is down during the deletion, and the servers' state does not descend from the one in which it knew the token.
+// A token is deleted while a client agent is down, and the servers are also restored or recovered
+// from an older snapshot. The servers' state then does not descend from the state in which the
+// agent last saw the token.
 func TestMissedDeletionIsNoLoss(t *testing.T) {
 	type cluster struct {
 		create, remove             func()

@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/agent/watch"
 )
 
-// The server fails between an agent's first result and its subscription to that result. Its replacement has lower indexes.
+// The server fails after a client agent has received a result, but before the agent has subscribed
+// to changes of that result. The replacement server has lower Raft indexes.
 func TestLookupJustBeforeTheServersAreReplaced(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		const web = `{"Node": "host", "Address": %q, "Service": {"Service": "web", "Port": %d}, "Check": {"Name": "c", "ServiceID": "web", "Status": "passing"}}`
@@ -40,7 +41,9 @@ func TestLookupJustBeforeTheServersAreReplaced(t *testing.T) {
 	})
 }
 
-// The new servers have lower indexes, which makes a watch verify its result. It must not get the empty catalog that way.
+// The new servers have lower Raft indexes, which makes a blocking query verify its result with the
+// servers. That verification must not replace the instances that the client agent has kept with the
+// new servers' empty catalog.
 func TestWatchKeepsHeldInstances(t *testing.T) {
 	for _, key := range []string{"discovery_max_stale", "discovery_fallback_max_stale"} {
 		t.Run(key, func(t *testing.T) { testWatchKeepsHeldInstances(t, key) })

@@ -40,7 +40,8 @@ func TestAliasSurvivesARestartWithoutServers(t *testing.T) {
 	})
 }
 
-// Release 0.8 saved no result of such a check, so the first start takes its status from the catalog.
+// Release 0.8 did not save the result of an alias check. The first start after an upgrade therefore
+// takes the check's status from the catalog.
 func TestAliasSavesAnUnchangedFirstResult(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := &integration.Balanced{Cluster: agenttest.StartCluster(t, 1, 0), T: t}

@@ -92,7 +92,8 @@ func TestSharedCheckOfAnUnreachableTarget(t *testing.T) {
 	})
 }
 
-// A member that was cut off from everything reports none of its failures when it returns.
+// While a member of a shared node is isolated, all of its checks fail. It must not report those
+// failures when it reconnects.
 func TestSharedChecksOfAnIsolatedMember(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, func(t *testing.T) {

@@ -31,7 +31,8 @@ func TestSharedChecksBesideHungTargets(t *testing.T) {
 	}, agenttest.HCL(`limits { memory_bytes = 268435456 }`))
 }
 
-// The checks of a virtual cluster dial only its network in memory.
+// This test runs in virtual time, so its health checks dial only the in-memory network and reach no
+// real address.
 func TestSharedCheckDestinations(t *testing.T) {
 	integration.WithSharedNode(t, func(t *testing.T, c *integration.Balanced) {
 		redirect := agenttest.ServeHTTP(t, "redirect", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

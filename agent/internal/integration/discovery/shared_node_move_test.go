@@ -63,7 +63,8 @@ func TestMoveKeepsInstancesVisibleToDNS(t *testing.T) {
 	})
 }
 
-// A load balancer has left different states at two servers. The switch changes no DNS answer.
+// Behind a load balancer, two servers have ended up with different states of the same instances.
+// Switching both to a shared node must not change any DNS answer.
 func TestSwitchWithDivergedCopies(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := &integration.Balanced{Cluster: agenttest.StartCluster(t, 2, 0), T: t}

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// Members respond as one ordinary agent of that name does.
+// The members of a shared node must give the same API responses as a single ordinary agent with the
+// node's name.
 func TestSharedNodeRespondsLikeAnAgent(t *testing.T) {
 	integration.WithSharedNode(t, func(t *testing.T, c *integration.Balanced) {
 		single := agenttest.Start(t, agenttest.Name("apps"))

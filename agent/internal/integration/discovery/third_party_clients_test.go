@@ -11,8 +11,9 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// TestRequestsOfOtherPrograms sends what programs are known to send that no test runs, and looks
-// for what they rely on. {NAME} stands for what an answer before had.
+// TestRequestsOfOtherPrograms replays the known requests of third-party programs that no test runs,
+// and checks the parts of the responses on which those programs rely. {NAME} is a placeholder for a
+// value from an earlier response.
 func TestRequestsOfOtherPrograms(t *testing.T) { agenttest.Virtual(t, testRequestsOfOtherPrograms) }
 
 func testRequestsOfOtherPrograms(t *testing.T) {

@@ -15,7 +15,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// TestWeightLabels follows published weights through the reads of a client agent.
+// TestWeightLabels checks the weights that a traffic policy publishes in the responses of a client
+// agent.
 func TestWeightLabels(t *testing.T) { agenttest.Virtual(t, testWeightLabels) }
 
 func testWeightLabels(t *testing.T) {

@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// TestTrafficPolicy follows a policy through every kind of read, at a server and a client agent.
+// TestTrafficPolicy checks the effect of a traffic policy on every kind of read, at a server and at
+// a client agent.
 func TestTrafficPolicy(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testTrafficPolicy)

@@ -23,8 +23,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// fractions holds the part of the calls that each instance gets, by the number that is its port, its ID and the last
-// byte of its address.
+// fractions maps each instance's number to its share of the traffic. The number serves as the
+// instance's port, its ID and the last byte of its address.
 type fractions map[int]float64
 
 // normalized turns weights into fractions. If all weights are zero, they count as equal.
@@ -41,7 +41,7 @@ func (f fractions) normalized() fractions {
 	return f
 }
 
-// channels reads one service in every way in which an agent publishes shares.
+// channels reads one service through every API in which an agent publishes traffic shares.
 type channels struct {
 	t       *testing.T
 	a       *agenttest.Agent
@@ -49,7 +49,8 @@ type channels struct {
 	service string
 }
 
-// Package health tests the rules of the distribution. This test shows that every channel follows it.
+// TestChannelsAgreeOnShares verifies that all APIs distribute traffic in the same way. Package
+// health tests the rules of the distribution itself.
 func TestChannelsAgreeOnShares(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testChannelsAgreeOnShares)

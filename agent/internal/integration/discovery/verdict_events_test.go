@@ -25,7 +25,8 @@ func verdictAt(t *testing.T, a *agenttest.Agent) verdict.Verdict {
 	return overview.Verdict
 }
 
-// awaitVerdict calls each, which may be nil, and asks for the verdict once a second until it has a level and a text.
+// awaitVerdict polls the verdict, the agent's summary of the cluster's health, once a second until
+// it has the given level and contains text. If each is not nil, it is called with every verdict.
 func awaitVerdict(t *testing.T, a *agenttest.Agent, within time.Duration, level verdict.Level, text string, each func(verdict.Verdict)) {
 	t.Helper()
 	for end := time.Now().Add(within); ; time.Sleep(time.Second) {

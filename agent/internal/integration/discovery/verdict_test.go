@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// recentDiagnosis returns the shared examination, which must come in time for "muster status".
+// recentDiagnosis returns the doctor's recent diagnosis, which callers share. It fails the test if
+// the response is too slow for "muster status".
 func recentDiagnosis(t *testing.T, a *agenttest.Agent, query string) (d api.Diagnosis) {
 	t.Helper()
 	began := time.Now()
@@ -81,7 +82,8 @@ func TestSharedExaminationWithDeadHosts(t *testing.T) {
 	})
 }
 
-// A caller that runs once a minute always starts the examination, and cannot wait for its end.
+// A caller that requests the diagnosis only once a minute never finds a recent one. Its request
+// starts a new examination, and must return before that examination has ended.
 func TestFirstCallerGetsTheProbesOfSilentAgents(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 1, 0)

@@ -19,11 +19,13 @@ const (
 	maxErrorTime = 20 * time.Second
 )
 
-// criticalGauges matches the gauges behind the critical alerts on services, unless they are zero.
+// criticalGauges matches the nonzero values of the gauges that trigger critical alerts about
+// services.
 var criticalGauges = regexp.MustCompile(`(?m)^muster_(services_unavailable|traffic_failing_open) [^0].*`)
 
-// week is a cluster without faults. As time passes, a load balancer resolves every name that has ever existed, and an
-// operator watches the verdict.
+// week simulates the everyday operation of a cluster without faults. As time passes, a load
+// balancer resolves every name that has ever existed, and an operator watches the verdict, which is
+// the summary of the cluster's health.
 type week struct {
 	*testing.T
 	*agenttest.Cluster
@@ -33,8 +35,8 @@ type week struct {
 	failingSince time.Time
 }
 
-// pass lets time pass, and returns the last verdict. It reads the gauges once, which suffices because no call lasts
-// longer than the two minutes after which MusterServiceDown fires.
+// pass lets the duration d pass, and returns the last verdict. It reads the gauges only once. That
+// suffices because d never exceeds the two minutes after which the alert MusterServiceDown fires.
 func (w *week) pass(d time.Duration) (v verdict.Verdict) {
 	w.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
@@ -61,7 +63,8 @@ func (w *week) pass(d time.Duration) (v verdict.Verdict) {
 	return v
 }
 
-// settle expects a level once the shared examination has been repeated.
+// settle waits long enough for the doctor to examine the cluster again, and then checks the level
+// of the verdict.
 func (w *week) settle(want verdict.Level) {
 	w.Helper()
 	if v := w.pass(50 * time.Second); v.Level != want {

@@ -17,16 +17,18 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// robbery is one lock that many want, whose holders lose it without noticing and write on.
+// robbery tracks a contended lock whose holders lose it without noticing, and keep writing.
 type robbery struct {
 	t *testing.T
-	// newest is the greatest fence that somebody has been told.
+	// newest is the highest fencing token that any client has received.
 	newest atomic.Uint64
-	// taken counts the acquisitions, and done and refused the writes under a fence.
+	// taken counts the acquisitions. done and refused count the accepted and rejected writes with a
+	// fencing token.
 	taken, done, refused atomic.Int64
 }
 
-// ask sends a change to an agent. After an error nobody knows what came of it.
+// ask sends a PUT request to an agent, and returns the response's body and fencing token. After an
+// error, the outcome is unknown.
 func (r *robbery) ask(ctx context.Context, a *agenttest.Agent, path string) (body string, fence uint64, err error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPut, a.URL(path), strings.NewReader(`{"LockDelay": "0s"}`))
 	if err != nil {
@@ -45,8 +47,8 @@ func (r *robbery) ask(ctx context.Context, a *agenttest.Agent, path string) (bod
 	return string(text), fence, err
 }
 
-// hold takes the lock again and again. While it holds it, somebody else ends its session now
-// and then, which it finds out only by its writes.
+// hold acquires the lock repeatedly. The holder's session is sometimes destroyed, which the holder
+// notices only when its writes are refused.
 func (r *robbery) hold(ctx context.Context, agents []*agenttest.Agent) {
 	for ctx.Err() == nil {
 		a := agents[rand.IntN(len(agents))]
@@ -68,8 +70,8 @@ func (r *robbery) hold(ctx context.Context, agents []*agenttest.Agent) {
 	}
 }
 
-// work writes under a fence until several writes were refused. None may be carried out that
-// began after somebody was told a greater fence.
+// work writes with a fencing token until several writes have been refused. A write must not succeed
+// if it began after any client received a higher token.
 func (r *robbery) work(ctx context.Context, agents []*agenttest.Agent, session string, fence uint64) {
 	robbed := rand.IntN(10)
 	for i, refused := 0, 0; refused < 5 && ctx.Err() == nil; i++ {
@@ -95,9 +97,9 @@ func (r *robbery) work(ctx context.Context, agents []*agenttest.Agent, session s
 	}
 }
 
-// Holders of a lock who do not know that they have lost it write on, at every agent, while the
-// leader is stopped and another takes over. No such write is carried out after somebody else
-// has the lock.
+// Clients that have lost a lock without noticing keep writing through every agent, while the leader
+// is stopped and replaced. None of those writes may succeed after another client has acquired the
+// lock.
 func TestHoldersWhoLostTheirLockWriteNothing(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testHoldersWhoLostTheirLockWriteNothing)

@@ -41,7 +41,7 @@ func testHistoryNamesTheWritersToken(t *testing.T) {
 	}
 }
 
-// askAs asks an agent and returns status, body and index.
+// askAs sends a GET request to an agent, and returns the response's status, body and index.
 func askAs(t testing.TB, a *agenttest.Agent, path string) (int, string, string) {
 	t.Helper()
 	response, err := a.Client().Get(a.URL(path))
@@ -56,7 +56,7 @@ func askAs(t testing.TB, a *agenttest.Agent, path string) (int, string, string) 
 	return response.StatusCode, string(body), response.Header.Get("X-Consul-Index")
 }
 
-// TestThePast writes and removes a key, and asks for what was, by index and by time.
+// TestThePast writes and deletes a key, and reads its earlier versions by index and by time.
 func TestThePast(t *testing.T) { agenttest.Virtual(t, testThePast) }
 
 func testThePast(t *testing.T) {

@@ -31,7 +31,7 @@ func newSession(t *testing.T, a *agenttest.Agent, body string) string {
 	return created.ID
 }
 
-// put asks an agent for a change of a lock or a session until a leader answers.
+// put repeats a PUT request for a lock or session until it succeeds, and returns the response body.
 func put(t *testing.T, a *agenttest.Agent, path string) string {
 	t.Helper()
 	var answer string
@@ -59,8 +59,8 @@ func lastLogIndex(t *testing.T, a *agenttest.Agent) int {
 	return index
 }
 
-// A lock and the delay of another outlast the leader that gave them: nobody gets either
-// before its time.
+// A held lock and another lock's lock delay must both survive a change of leader. No client may
+// acquire either lock early.
 func TestLocksOutlastTheirLeader(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testLocksOutlastTheirLeader)
@@ -106,8 +106,8 @@ func testLocksOutlastTheirLeader(t *testing.T) {
 	}
 }
 
-// A client agent tells how long a key lives, though the life begins anew without a change that
-// its readers see.
+// A client agent must report a key's current remaining TTL, although renewing the TTL causes no
+// change that would wake the agent's blocking queries.
 func TestClientAgentsTellHowLongKeysLive(t *testing.T) {
 	agenttest.Virtual(t, testClientAgentsTellHowLongKeysLive)
 }

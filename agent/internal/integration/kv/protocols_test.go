@@ -138,7 +138,8 @@ func TestProtocolConnectionLimit(t *testing.T) {
 	})
 }
 
-// The relay copies between real TCP sockets.
+// This test runs in real time, because a client agent's etcd relay copies data between real TCP
+// sockets.
 func TestProtocolRelayFailover(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -24,7 +24,8 @@ func listPrefix(ctx context.Context, a *agenttest.Agent, prefix, index string) (
 	return response.StatusCode == http.StatusOK, response.Header.Get("X-Consul-Index")
 }
 
-// Spring Cloud watches its prefixes in turn, and keeps the first index of an empty one.
+// Spring Cloud watches its KV prefixes one after another, and keeps using the first index that it
+// got for an empty prefix. A changed setting must still reach it promptly.
 func TestSpringSettingsArriveAtOnce(t *testing.T) {
 	for name, c := range map[string]struct{ key, prefixes string }{
 		"keys or YAML":        {"config/web/data", "config/web,default/ config/web/ config/application,default/ config/application/"},

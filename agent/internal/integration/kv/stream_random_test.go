@@ -38,8 +38,8 @@ const (
 	streamLife = 300 * time.Millisecond
 )
 
-// followedBy is what each follower follows, with which parameters, and what his token may read;
-// without rules, everything.
+// followedBy lists each follower's watches, its query parameters, and the ACL rules of its token. A
+// follower without rules may read everything.
 var followedBy = []struct{ watches, parameters, rules string }{
 	{"health=web&health=nobody&key=p/0/1&prefix=p/&services&nodes", "", ""},
 	{"health=db&health=web&prefix=", "passing", ""},
@@ -49,7 +49,7 @@ var followedBy = []struct{ watches, parameters, rules string }{
 	{"key=p/0/1&prefix=p/0/", "stale", `key_prefix "p/0/" { policy = "read" }`},
 }
 
-// subject is one thing that is followed, as somebody asks for it.
+// subject is one watch, together with the parameters and token with which it is requested.
 type subject struct{ watch, parameters, token string }
 
 // path returns the ordinary request for a subject.
@@ -60,15 +60,15 @@ func (s subject) path() string {
 	return path + s.parameters
 }
 
-// edition is what there was of a subject from an index on: rows by their names.
+// edition is one version of a subject's result: its rows by name, valid from index on.
 type edition struct {
 	index uint64
 	rows  map[string]string
 	anew  bool // a stream told it as a state, not as a change
 }
 
-// follower builds a picture from streams alone. Each of them begins where the one before was
-// cut, at any agent.
+// follower is a client that builds its view of the data from change streams alone. When a stream is
+// cut, the follower resumes it at a random agent.
 type follower struct {
 	query, parameters, token string
 	sleeps                   chan struct{} // full while it has a stream or is held off; nil for one that never rests
@@ -82,7 +82,7 @@ type follower struct {
 	wrong  error
 }
 
-// run follows until ctx ends.
+// run opens and reads streams until ctx is done.
 func (f *follower) run(ctx context.Context, agents []*agenttest.Agent, r *rand.Rand) {
 	for ctx.Err() == nil {
 		if f.sleeps != nil {
@@ -108,7 +108,8 @@ func (f *follower) run(ctx context.Context, agents []*agenttest.Agent, r *rand.R
 	}
 }
 
-// take adds an event to the picture, and notes whatever the manual does not allow.
+// take applies an event to the follower's view, and records an error if the event violates the
+// rules in the manual.
 func (f *follower) take(e integration.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -147,9 +148,9 @@ func withoutDigits(r rune) rune {
 	return r
 }
 
-// compare returns an error unless a follower was told every edition of what he follows that there
-// was from the index of the first one to the last index, and nothing else. The first one he may know
-// from before, or from a state that came later. It forgets what it has compared.
+// compare returns an error unless the follower received exactly the versions of a watch that are
+// listed in there, up to the index last. The follower may know the first version from an earlier
+// event, or from a later full state. compare discards the events that it has compared.
 func (f *follower) compare(watch string, there []edition, last uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -195,10 +196,11 @@ func (f *follower) compare(watch string, there []edition, last uint64) error {
 	return nil
 }
 
-// errDiffers begins what no further event can mend.
+// errDiffers marks a mismatch that is final, because no further event can resolve it.
 var errDiffers = errors.New("the stream differs:")
 
-// proof is a cluster that changes, and those who follow it.
+// proof is a cluster whose data changes at random, together with the followers that stream those
+// changes.
 type proof struct {
 	*agenttest.Cluster
 	t         *testing.T
@@ -209,7 +211,7 @@ type proof struct {
 	marks     int
 }
 
-// ask makes a request as a client that keeps its connections, with a token.
+// ask sends a request with a token, over a reused connection.
 func (x *proof) ask(a *agenttest.Agent, method, path, token, body string) (string, error) {
 	r, err := http.NewRequestWithContext(x.t.Context(), method, a.URL(path), strings.NewReader(body))
 	if err != nil {
@@ -228,7 +230,7 @@ func (x *proof) ask(a *agenttest.Agent, method, path, token, body string) (strin
 	return string(text), err
 }
 
-// must makes a request until it works. A server may have lost its leader.
+// must repeats a request until it succeeds, because a server may temporarily have no leader.
 func (x *proof) must(method, path, body string) (text string) {
 	x.t.Helper()
 	x.Eventually(method+" "+path, func() (err error) {
@@ -238,16 +240,16 @@ func (x *proof) must(method, path, body string) (text string) {
 	return text
 }
 
-// chance returns the choices of one more who does something by chance.
+// chance returns a new random generator with its own seed, for one goroutine.
 func (x *proof) chance() *rand.Rand {
 	x.seed++
 	return rand.New(rand.NewPCG(x.seed, 0))
 }
 
-// any returns an agent by chance.
+// any returns a random agent.
 func (x *proof) any() *agenttest.Agent { return x.Agents()[x.random.IntN(len(x.Agents()))] }
 
-// mark changes a key, and returns the index of that.
+// mark writes a key, and returns the Raft index of that write.
 func (x *proof) mark() uint64 {
 	x.t.Helper()
 	x.marks++
@@ -259,8 +261,9 @@ func (x *proof) mark() uint64 {
 	return entries[0].ModifyIndex
 }
 
-// awaitFollowers returns a new index once every follower has reached it. From then on, a follower must receive each
-// change. Until then, it may be between two streams and start the next one with a later state.
+// awaitFollowers returns a new index once every follower has reached it. From then on, each
+// follower must receive every change. Before that, a follower may be between two streams, and may
+// begin the next stream with a later state.
 func (x *proof) awaitFollowers() uint64 {
 	x.t.Helper()
 	index := x.mark()
@@ -277,7 +280,8 @@ func (x *proof) awaitFollowers() uint64 {
 	return index
 }
 
-// randomChange returns a request that changes something that streams follow, or something beside it.
+// randomChange returns a random write request. The data that it changes may or may not be watched
+// by a stream.
 func randomChange(r *rand.Rand) (method, path, body string) {
 	node, id, key := r.IntN(3), r.IntN(3), r.IntN(5)
 	status := []string{"passing", "warning", "critical"}[r.IntN(3)]
@@ -305,7 +309,7 @@ func randomChange(r *rand.Rand) (method, path, body string) {
 	return http.MethodPut, fmt.Sprintf("/v1/kv/p/%d/%d", r.IntN(2), key), fmt.Sprint(r.IntN(3))
 }
 
-// change makes random changes while something happens. Those that fail do not count.
+// change makes count random changes while it runs meanwhile. Failed changes are not counted.
 func (x *proof) change(count int, meanwhile func()) {
 	x.t.Helper()
 	var left atomic.Int64
@@ -332,7 +336,8 @@ func (x *proof) change(count int, meanwhile func()) {
 	meanwhile()
 }
 
-// editions asks what there was of a subject at each index, from the first to the last.
+// editions returns all versions of a subject from index first to index last, using point-in-time
+// reads.
 func (x *proof) editions(a *agenttest.Agent, s subject, first, last uint64) ([]edition, error) {
 	var all []edition
 	before := ""
@@ -365,8 +370,8 @@ func (x *proof) editions(a *agenttest.Agent, s subject, first, last uint64) ([]e
 	return all, nil
 }
 
-// compare fails unless the followers were told what plain reads say of each index since the first.
-// With -streams it looks at half of what they follow, by chance.
+// compare fails the test unless the followers' events match point-in-time reads at every index
+// since first. With -streams, it checks a random half of the subjects.
 func (x *proof) compare(first uint64) {
 	x.t.Helper()
 	last := x.mark()
@@ -415,7 +420,7 @@ func (x *proof) compare(first uint64) {
 	x.t.Logf("from index %d to %d, %d things changed %d times", first, last, len(subjects), changes)
 }
 
-// plain returns an error unless the pictures of all followers are what ordinary requests answer.
+// plain returns an error unless every follower's view equals the responses to ordinary requests.
 func (x *proof) plain() error {
 	for i, f := range x.followers {
 		for watch := range strings.SplitSeq(f.query, "&") {
@@ -441,10 +446,10 @@ func (x *proof) plain() error {
 	return nil
 }
 
-// TestStreamsLoseNothing makes random changes, and has followers put together what streams tell
-// them, each stream being cut at any moment and going on at another agent. Each follower must be
-// told everything that plain reads of the past know, once and in order. With -streams, servers
-// restart, leaders change, archives are restored and the history is forgotten meanwhile.
+// TestStreamsLoseNothing makes random changes while followers rebuild the data from change streams.
+// Each stream is cut at a random moment, and resumed at another agent. Every follower must receive
+// each version that point-in-time reads show, once and in order. With -streams, the test also
+// restarts servers, changes leaders, restores snapshots and overflows the servers' history.
 func TestStreamsLoseNothing(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testStreamsLoseNothing)
@@ -502,21 +507,22 @@ func testStreamsLoseNothing(t *testing.T) {
 	t.Logf("resets: %v", resets)
 }
 
-// step is what happens while changes are made.
+// step is a disturbance that runs while the test makes changes.
 type step struct {
 	name    string
 	do      func()
 	forgets bool // the past cannot be read afterwards
 }
 
-// restore saves the state, changes it, and takes it back.
+// restore saves a snapshot, makes some changes, and restores the snapshot.
 func (x *proof) restore() {
 	archive := x.must(http.MethodGet, "/v1/snapshot", "")
 	x.change(streamWriters, func() {})
 	x.must(http.MethodPut, "/v1/snapshot", archive)
 }
 
-// troubles returns some steps with more of them, in a random order.
+// troubles adds disruptive steps, such as restarts, to the given steps, and returns all of them in
+// random order.
 func (x *proof) troubles(steps []step) []step {
 	restart := func(a *agenttest.Agent) {
 		if err := a.Stop(); err != nil {
@@ -550,7 +556,7 @@ func (x *proof) troubles(steps []step) []step {
 	return steps
 }
 
-// forget makes so many changes that the history has nothing older.
+// forget makes enough changes to push all earlier changes out of the servers' history.
 func (x *proof) forget() {
 	const operations = 128
 	for i := range state.MaxHistoryChanges/operations + 1 {

@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// TestStreamsEndWithTheirRights narrows what a token may see while it follows changes.
+// TestStreamsEndWithTheirRights reduces a token's permissions while a change stream is using the
+// token.
 func TestStreamsEndWithTheirRights(t *testing.T) { agenttest.Virtual(t, testStreamsEndWithTheirRights) }
 
 func testStreamsEndWithTheirRights(t *testing.T) {

@@ -21,13 +21,15 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The tokens of a test: one sees everything, the other one nothing that is called secret.
+// The tokens of these tests. seeing may read everything, and blinded may read nothing that is named
+// "secret".
 const (
 	seeing  = "seeing"
 	blinded = "blinded"
 )
 
-// twoTokens are rights that count for whom they were asked.
+// twoTokens is a fake ACL system for the tokens seeing and blinded. It counts how often it is
+// consulted for each token.
 type twoTokens struct {
 	mu    sync.Mutex
 	asked map[string]int
@@ -67,7 +69,7 @@ func (r *twoTokens) Login(context.Context, *state.View, *acl.Login) (*acl.SetTok
 
 func (r *twoTokens) Follow(*state.View, string, any) (<-chan struct{}, func()) { return nil, func() {} }
 
-// hideSecret cuts what is called secret out of an answer.
+// hideSecret removes everything named "secret" from a response.
 func hideSecret(value any) any {
 	switch v := value.(type) {
 	case *kv.Entry:
@@ -96,9 +98,9 @@ func withoutSecret[L ~[]T, T any](list L, name func(T) string) L {
 	return slices.DeleteFunc(slices.Clone(list), func(v T) bool { return name(v) == "secret" })
 }
 
-// TestEveryAnswerIsDecidedForWhoAsks sends two tokens through every cache and every shared
-// question, at the leader, a follower and a client agent. It fails if a server did not
-// decide for each of them, or if one sees what only the other may see.
+// TestEveryAnswerIsDecidedForWhoAsks sends requests with two tokens through every cache and every
+// coalesced query, at the leader, a follower and a client agent. It fails unless a server checked
+// the ACLs for each token, or if one token sees data that only the other may read.
 func TestEveryAnswerIsDecidedForWhoAsks(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testEveryAnswerIsDecidedForWhoAsks)

@@ -12,9 +12,9 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// Access control comes to a cluster that is in use, in the steps of the manual. Clients that
-// know nothing of tokens go on by those of their agents. Nobody notices, but those who use an
-// agent while it restarts.
+// TestAccessComesToARunningCluster enables ACLs on a cluster under load, following the steps in the
+// manual. Clients that send no token keep working with their agents' default tokens. Requests may
+// fail only at an agent that is restarting.
 func TestAccessComesToARunningCluster(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testAccessComesToARunningCluster)

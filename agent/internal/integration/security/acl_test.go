@@ -20,8 +20,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// TestAccessInACluster asks every agent of a cluster with tokens that may see a part, and
-// again after the leader has gone.
+// TestAccessInACluster queries every agent of a cluster with restricted tokens, before and after
+// the loss of the leader.
 func TestAccessInACluster(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testAccessInACluster)
@@ -90,7 +90,7 @@ func addJWTMethod(t *testing.T, a *agenttest.Agent, method string) func(service 
 	}
 }
 
-// logInAndOut gets a token for a JWT at an agent, uses it there, and gives it back.
+// logInAndOut exchanges a JWT for an ACL token at an agent, uses the token there, and logs out.
 func logInAndOut(t *testing.T, a *agenttest.Agent) {
 	do := func(method, path, token, body string, want int) string {
 		t.Helper()
@@ -124,8 +124,8 @@ func TestLoginFromKubernetesAtAClientAgent(t *testing.T) {
 	logInFromKubernetes(t, agenttest.StartCluster(t, 1, 1, integration.DefaultDeny()...).Clients[0])
 }
 
-// logInFromKubernetes gets a token for that of a service account, which the API of Kubernetes
-// reviews.
+// logInFromKubernetes exchanges a Kubernetes service account token for an ACL token. A mock
+// Kubernetes API reviews the service account token.
 func logInFromKubernetes(t *testing.T, a *agenttest.Agent) {
 	kubernetes := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var review struct{ Spec struct{ Token string } }
@@ -156,8 +156,9 @@ func logInFromKubernetes(t *testing.T, a *agenttest.Agent) {
 	}
 }
 
-// TestAgentWithoutServers asks a client agent about itself when its only server has gone. It
-// goes by what it knew, and the recovery token is known to it alone.
+// TestAgentWithoutServers calls a client agent's own endpoints after its only server has gone. The
+// agent must authorize the requests from its cached ACLs, or with the recovery token, which only
+// that agent knows.
 func TestAgentWithoutServers(t *testing.T) { agenttest.Virtual(t, testAgentWithoutServers) }
 
 func testAgentWithoutServers(t *testing.T) {

@@ -40,7 +40,8 @@ const (
 	heapSlack = 1024
 )
 
-// TestAging runs a cluster whose live data has a constant size, but ever new names.
+// TestAging looks for leaks in a long-running cluster. The live data has a constant size, but keeps
+// getting new names.
 func TestAging(t *testing.T) {
 	if *agingHours < 4 {
 		t.Skip("it takes minutes; run it with -aging=4")
@@ -176,8 +177,8 @@ func (c *agingCluster) resolves(a *agenttest.Agent, name string, want int) error
 	return integration.Check(got == want, "%s has %d addresses at %s, want %d", name, got, a.Name, want)
 }
 
-// fill brings the tables of recent events, coalesced queries, removed tags, revoked tokens, filters and recent locks to their
-// limits, which the load would reach only after days.
+// fill fills the bounded tables of recent events, coalesced queries, removed tags, revoked tokens,
+// filters and recent locks. The test's normal load would take days to fill them.
 func (c *agingCluster) fill() {
 	session := created(c.call(c.Servers[0], `PUT session/create {"Behavior": "delete"}`)).ID
 	defer c.call(c.Servers[0], "PUT session/destroy/%s", session)
@@ -284,7 +285,8 @@ func (c *agingCluster) observe(ctx context.Context, observers *sync.WaitGroup) {
 	})
 }
 
-// service is the life of a service with its own token, prepared query, traffic policy, drain and readers.
+// service runs a service through its whole lifecycle, with its own token, prepared query, traffic
+// policy, drain and readers.
 func (c *agingCluster) service(n int) {
 	a, reader, name, token := c.agent(n), c.agent(n/5), fmt.Sprint("web", n), integration.UUID(n+1)
 	c.call(a, `PUT acl/token {"AccessorID": %q, "SecretID": %[1]q, "ServiceIdentities": [{"ServiceName": %q}]}`, token, name)
@@ -348,7 +350,7 @@ func (c *agingCluster) stores(n int) {
 	}
 }
 
-// host is a client agent that joins, runs an instance, and leaves or fails.
+// host adds a client agent that runs an instance, and then leaves or fails.
 func (c *agingCluster) host(n int, leaves bool) {
 	a := c.AddClient(fmt.Sprint("host-", n), c.options...)
 	c.register(a, "worker", n, integration.ManagementToken)
@@ -384,7 +386,7 @@ func (c *agingCluster) operate(transfer bool) {
 	}
 }
 
-// sample returns the figures that must level off.
+// sample returns the resource counts that must stop growing as the cluster ages.
 func (c *agingCluster) sample() map[string]int {
 	_, snapshot, err := c.Leader().Do(c.t.Context(), http.MethodGet, "/v1/snapshot", nil)
 	if err != nil {

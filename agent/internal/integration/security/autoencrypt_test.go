@@ -128,8 +128,8 @@ func TestAutoEncrypt(t *testing.T) {
 	}
 }
 
-// The servers have neither ACLs nor verify_server_hostname, so only the issuer tells an
-// auto_encrypt certificate from theirs.
+// The servers use neither ACLs nor verify_server_hostname, so only the issuer distinguishes an
+// auto_encrypt certificate from a server's certificate.
 func TestAutoEncryptGrantsOnlyAClientIdentity(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -15,7 +15,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// A client repeats requests at the agent of another service, from the same address.
+// One client sends requests in a tight loop, through the same agent and from the same address as
+// another service. The rate limit must reject the looping client first.
 func TestLoopIsLimitedFirst(t *testing.T) {
 	const (
 		onServer = `limits { request_limits { mode = "enforcing" read_rate = 10 write_rate = 10 } }`
@@ -86,7 +87,8 @@ func TestLoopIsLimitedFirst(t *testing.T) {
 	}
 }
 
-// The sync repeats a limited registration soon, and keeps the instance that it replaces until then.
+// Anti-entropy sync must soon retry a rate-limited registration. Until that succeeds, the catalog
+// must keep the instance that the registration replaces.
 func TestLimitedSyncKeepsItsOrder(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := &integration.Balanced{Cluster: agenttest.StartCluster(t, 1, 0), T: t}

@@ -16,8 +16,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// While gossip keys are replaced, agents go on as if nothing happened. An agent that
-// starts again afterwards has the new key, whatever its configuration says.
+// Rotating the gossip keys must not disturb the agents. An agent that restarts afterwards must use
+// the new key, whichever key its configuration names.
 func TestGossipKeysAreReplacedUnderLoad(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testGossipKeysAreReplacedUnderLoad)

@@ -31,7 +31,8 @@ const (
 
 func gossipKey(n int) string { return base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "%032d", n)) }
 
-// The doctor's remedies are followed while clients resolve a service at every agent that is not restarting.
+// TestRemediesKeepAServiceInDNS applies the fixes that the doctor recommends, while clients resolve
+// a service at every agent that is not restarting.
 func TestRemediesKeepAServiceInDNS(t *testing.T) {
 	parallel.Long(t)
 	if testing.Short() {
@@ -362,7 +363,8 @@ func replaceDataDirs(r *rollout) {
 	r.awaitAt(nil, "", false, "former-server", "few-servers", "server-not-voter", "quorum-at-risk")
 }
 
-// externalWeb is an instance that no agent registers again.
+// externalWeb registers an instance directly in the catalog, so no agent would register it again if
+// it were lost.
 const externalWeb = `{"Node": "external", "Address": "192.0.2.3", "Service": {"Service": "web"}}`
 
 func restoreSnapshot(r *rollout) {

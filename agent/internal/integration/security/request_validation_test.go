@@ -11,16 +11,16 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// refusal is a request that a whole agent refuses, and how.
+// refusal is an invalid request, with the error response that the agent must return.
 type refusal struct {
 	request string // "METHOD target"
 	send    string
 	status  int
-	// says is the text, or its beginning if it ends in "…".
+	// says is the expected response body. A trailing "…" matches any remainder.
 	says string
 }
 
-// ask sends a request over a client and returns the answer.
+// ask sends a request of the form "METHOD target", and returns the response's status and body.
 func ask(t *testing.T, client *http.Client, base, request, send string) (int, string) {
 	t.Helper()
 	method, target, _ := strings.Cut(request, " ")
@@ -40,7 +40,8 @@ func ask(t *testing.T, client *http.Client, base, request, send string) (int, st
 	return response.StatusCode, string(body)
 }
 
-// newClient is a client without redirects, over a connection of any kind.
+// newClient returns an HTTP client that always dials the given network address, and follows no
+// redirects.
 func newClient(t *testing.T, network, address string) *http.Client {
 	t.Helper()
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -50,7 +51,7 @@ func newClient(t *testing.T, network, address string) *http.Client {
 	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-// TestAgentRefuses sends what cannot be carried out through all parts of an agent.
+// TestAgentRefuses sends invalid requests to a whole agent, and checks the error responses.
 func TestAgentRefuses(t *testing.T) {
 	a := agenttest.Start(t, agenttest.HCL(`log_level = "ERR", http_config { block_endpoints = ["/v1/agent/host"] }`))
 	client := newClient(t, "tcp", a.HTTP)
@@ -243,7 +244,7 @@ func TestAgentRefuses(t *testing.T) {
 	}
 }
 
-// matches reports whether a text is the wanted one, in which "…" stands for any.
+// matches reports whether text matches the pattern want, in which "…" matches any text.
 func matches(text, want string) bool {
 	first, rest, open := strings.Cut(want, "…")
 	if !open {
@@ -259,7 +260,7 @@ func matches(text, want string) bool {
 	return strings.HasSuffix(text[len(first):], rest)
 }
 
-// pairs are so many pairs of metadata, as in an object.
+// pairs returns count metadata entries, formatted as the members of a JSON object.
 func pairs(count int) string {
 	var out []string
 	for i := range count {

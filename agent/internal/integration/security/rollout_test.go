@@ -25,7 +25,8 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// fragments makes each line a source of its own, so that later lines override earlier ones.
+// fragments turns each line of hcl into a separate configuration fragment, so that later lines
+// override earlier ones.
 func fragments(hcl string) (options []agenttest.Option) {
 	for line := range strings.Lines(hcl) {
 		options = append(options, agenttest.HCL(line))
@@ -186,7 +187,8 @@ func (r *rollout) withoutDNS(a *agenttest.Agent) (repaired func()) {
 	}
 }
 
-// repair awaits a finding at an agent that is not a working member, and restarts it with further options.
+// repair waits until the doctor of a misconfigured agent reports a kind of finding with the given
+// remedy. It then restarts the agent with further options, and waits for the finding to disappear.
 func (r *rollout) repair(a *agenttest.Agent, kind, remedy string, options ...agenttest.Option) {
 	r.t.Helper()
 	r.awaitRemedy(a, kind, remedy)
@@ -295,8 +297,9 @@ func (r *rollout) awaitRemedy(a *agenttest.Agent, kind, remedy string) {
 	r.awaitAt(a, remedy, true, kind)
 }
 
-// awaitAt waits until the doctor of an agent, or of the leader if a is nil, reports all the kinds or none of them.
-// Each examination probes all agents, so it asks seldom.
+// awaitAt waits until the doctor reports all the given kinds of findings if want is set, and
+// otherwise none of them. It asks agent a, or the leader if a is nil. It polls slowly, because each
+// request makes the doctor probe all agents.
 func (r *rollout) awaitAt(a *agenttest.Agent, remedy string, want bool, kinds ...string) {
 	r.t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); len(kinds) > 0; time.Sleep(2 * time.Second) {

@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// A cluster that is in use comes to speak nothing but TLS, agent by agent and step by
-// step, without a request that fails.
+// TestTLSComesToARunningCluster migrates a cluster under load to mandatory TLS, one agent and one
+// step at a time. No request may fail.
 func TestTLSComesToARunningCluster(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testTLSComesToARunningCluster)

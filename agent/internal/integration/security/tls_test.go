@@ -18,8 +18,8 @@ import (
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
-// secured starts an agent with a certificate that others need one for, and returns it with
-// the address of its HTTPS interface.
+// secured starts an agent that uses TLS and requires client certificates. It returns the agent and
+// the address of its HTTPS API.
 func secured(t *testing.T, ca *certstest.Pair, log io.Writer) (*agenttest.Agent, string) {
 	t.Helper()
 	own, port := ca.Issue(t, "server.dc1.consul"), agenttest.Ports(t, 1)[0]
@@ -52,8 +52,8 @@ func TestHTTPS(t *testing.T) {
 	}
 }
 
-// What servers give each other, as the whole state, nobody gets with the certificate of a
-// client agent.
+// A client agent's certificate must not grant access to the RPCs that are meant for servers, such
+// as the transfer of the whole state.
 func TestOnlyServersAskForTheState(t *testing.T) {
 	t.Parallel()
 	ca := certstest.NewAuthority(t, "ca")
@@ -77,7 +77,8 @@ func TestOnlyServersAskForTheState(t *testing.T) {
 	}
 }
 
-// Whoever is refused is told why, and the agent's log says the same.
+// A client whose TLS connection is refused must learn the reason, and the agent must log the same
+// reason.
 func TestTLSRefusals(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

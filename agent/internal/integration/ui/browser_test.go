@@ -175,11 +175,12 @@ func (b *browser) try(method string, params map[string]any) (map[string]any, err
 	}
 }
 
-// helpers find elements by a selector and a text.
+// helpers defines the JavaScript functions all and one, which find visible elements by a CSS
+// selector and a text that they contain.
 const helpers = `const all = (s, t = '') => [...document.querySelectorAll(s)].filter((e) => e.textContent.includes(t) && e.checkVisibility());
 const one = (s, t) => all(s, t)[0];`
 
-// evaluate is a command for an expression in the page.
+// evaluate returns the DevTools parameters for evaluating a JavaScript expression in the page.
 func evaluate(expression string) map[string]any {
 	return map[string]any{"expression": "(() => {" + helpers + "return " + expression + "})()", "returnByValue": true, "userGesture": true}
 }
@@ -228,13 +229,13 @@ func (b *browser) fill(selector, text string) {
 	b.write(text)
 }
 
-// open goes to a view of the page.
+// open navigates to a view of the Web UI by setting the URL's fragment.
 func (b *browser) open(address string) {
 	b.t.Helper()
 	b.eval(fmt.Sprintf("(location.hash = %q, true)", address))
 }
 
-// write types a text where the focus is.
+// write types text into the focused element.
 func (b *browser) write(text string) { b.call("Input.insertText", map[string]any{"text": text}) }
 
 // press presses keys one after the other.

@@ -144,7 +144,8 @@ func readDetails(t *testing.T, b *browser) {
 	})
 }
 
-// browseSharedNode shows a shared node with a member and, through a proxy, without any.
+// browseSharedNode opens the page of a shared node that has a member. It then uses a proxy to show
+// the node without members.
 func browseSharedNode(t *testing.T, b *browser) {
 	a := agenttest.Start(t, agenttest.HCL(`shared_node = "apps" ui_config { enabled = true }`))
 	b.call("Page.navigate", map[string]any{"url": a.URL("/ui/#/nodes/apps")})

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// pressDrain focuses the idle button with a label, and presses Enter.
+// pressDrain waits until the button with the given label is enabled, focuses it, and presses Enter.
 func (b *browser) pressDrain(label string) {
 	b.t.Helper()
 	b.until(fmt.Sprintf("(one(%q).focus(), true)", fmt.Sprintf("[aria-label=%q][aria-disabled=false]", label)))
@@ -27,7 +27,8 @@ func (b *browser) expectNoOverflow() {
 	b.resize(1200)
 }
 
-// drainBesideCanary makes edits that affect other rules.
+// drainBesideCanary drains instances of a service that has a canary, so that the edits affect other
+// rules of its traffic policy.
 func drainBesideCanary(t *testing.T, b *browser) {
 	a := agenttest.Start(t, agenttest.HCL(`ui_config { enabled = true }`))
 	for i, tag := range []string{"stable", "stable", "canary"} {
@@ -100,7 +101,7 @@ func drainBesideCanary(t *testing.T, b *browser) {
 	integration.ExpectBody(t, a, "/v1/traffic", "[]")
 }
 
-// drainNode follows the drain of a node from its start to its end after the node has left.
+// drainNode starts draining a node in the Web UI, and ends the drain after the node has left.
 func drainNode(t *testing.T, b *browser) {
 	a := agenttest.Start(t, agenttest.HCL(`ui_config { enabled = true }`))
 	for _, s := range [][3]string{{"app-1", "web", "web-1"}, {"app-1", "db", "db-1"}, {"app-2", "web", "web-2"}} {

@@ -6,7 +6,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// watchLoading holds back first the page's script, and then its list of services.
+// watchLoading checks what the Web UI shows while it loads. It delays first the page's script, and
+// then the list of services.
 func watchLoading(t *testing.T, b *browser) {
 	a := agenttest.Start(t, agenttest.HCL(`ui_config { enabled = true }`))
 	defer b.call("Page.navigate", map[string]any{"url": "about:blank"})

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// followOutage watches a client agent while its server stops, returns empty and gets the instance again.
+// followOutage watches a client agent's Web UI while the server stops, returns without its data,
+// and gets the instance registered again.
 func followOutage(t *testing.T, b *browser) {
 	const web = `{"Node": "host", "Address": "10.0.0.1", "Service": {"Service": "web", "ID": "web-1"}}`
 	c := agenttest.StartCluster(t, 1, 1, agenttest.HCL(`ui_config { enabled = true }`))

@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// ungroupedReport is the doctor's report from an agent of version 0.6, which has no causes.
+// ungroupedReport is a doctor report in the format of release 0.6, which does not group findings by
+// cause.
 var ungroupedReport = fmt.Sprintf(`{"Datacenter": "dc1", "Findings": [
 	{"Severity": "error", "Check": "certificate", "Node": %[1]q, "Summary": %[1]q, "Fix": %[1]q, "Command": %[1]q},
 	{"Severity": "error", "Check": "quorum", "Summary": "No leader.", "Fix": "Start a server.", "Command": "muster members"},

@@ -21,7 +21,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
-// readVerdict follows the headline through faults that the catalog does not show.
+// readVerdict checks the Web UI's headline, which summarizes the cluster's health, during faults
+// that the catalog does not show.
 func readVerdict(t *testing.T, b *browser) {
 	a := agenttest.Start(t, agenttest.Etcd(), agenttest.HCL(`ui_config { enabled = true }`))
 	for node, service := range map[string]string{"app-1": "web", "app-2": "web", "app-3": "billing"} {
@@ -66,7 +67,8 @@ func readVerdict(t *testing.T, b *browser) {
 	b.screenshot("verdict-fault.png")
 }
 
-// readUnsynced opens an instance whose token was deleted, at another agent than its own.
+// readUnsynced opens the page of an instance that its agent cannot sync because the token was
+// deleted. The page is served by a different agent.
 func readUnsynced(t *testing.T, b *browser) {
 	c := agenttest.StartCluster(t, 1, 1, append(integration.DefaultDeny(), agenttest.HCL(`ui_config { enabled = true }`))...)
 	server := c.Servers[0]
