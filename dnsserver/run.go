@@ -45,6 +45,9 @@ func (s *Server) Run(ctx context.Context) error {
 	<-readCtx.Done()
 	for _, p := range packets {
 		p.socket.conn.SetReadDeadline(time.Unix(1, 0))
+		// A full send buffer must not delay the stop forever. The extra second lets the replies to
+		// canceled queries leave.
+		p.socket.conn.SetWriteDeadline(time.Now().Add(drainTimeout + time.Second))
 	}
 	for _, t := range streams {
 		t.stop()

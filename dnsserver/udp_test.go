@@ -172,7 +172,10 @@ func TestQuickQueriesPassAFullQueue(t *testing.T) {
 	if err := packets.SetReadBuffer(minUDPQueueBytes / 4); err != nil { // the queue gets its minimum size
 		t.Fatal(err)
 	}
-	s := newServer(t, lookup, func(c *Config) { c.PacketConns = []net.PacketConn{packets} })
+	var log strings.Builder
+	s := newServer(t, lookup, func(c *Config) {
+		c.PacketConns, c.Logger = []net.PacketConn{packets}, slog.New(slog.NewTextHandler(&log, nil))
+	})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	stopped, address := make(chan error, 1), packets.LocalAddr().String()
@@ -191,6 +194,9 @@ func TestQuickQueriesPassAFullQueue(t *testing.T) {
 	stop()
 	if err := <-stopped; err != nil {
 		t.Fatal(err)
+	}
+	if !strings.Contains(log.String(), errQueueFull.Error()) {
+		t.Errorf("the log lacks the drops: %s", &log)
 	}
 	answered := 0
 	for _, c := range waiting {
@@ -221,6 +227,18 @@ func TestQueueIsAsLargeAsTheReceiveBuffers(t *testing.T) {
 			for len(w.queue) > 0 {
 				w.dequeued(<-w.queue)
 			}
+		}
+	}
+}
+
+func TestQueuedQueryDiscardsItsLookupResult(t *testing.T) {
+	w := newPacketWorkers(t.Context(), newServer(t, vectorLookup()), 0)
+	w.running, w.free = maxUDPQueries, 1
+	for _, wantKept := range []bool{true, false} { // only the first query finds a free worker
+		q := &postponedQuery{lookup: lookupResult{value: "result"}}
+		w.add(q)
+		if kept := q.lookup.value != nil; kept != wantKept {
+			t.Errorf("kept = %t, want %t", kept, wantKept)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 )
 
 // postponedQuery is a UDP query that could not be answered within its batch.
@@ -33,6 +34,9 @@ type packetWorkers struct {
 	ctx   context.Context
 	queue chan *postponedQuery
 	group sync.WaitGroup
+	// dropped is set when a query is dropped. A worker logs that, because writing to a log file
+	// could make a reader wait.
+	dropped atomic.Bool
 
 	mu      sync.Mutex
 	running int
@@ -52,11 +56,9 @@ func newPacketWorkers(ctx context.Context, s *Server, bufferBytes int) *packetWo
 // add passes a query to a worker, or drops the query. It never waits.
 func (w *packetWorkers) add(q *postponedQuery) {
 	accepted := w.reserve(q)
-	if !accepted {
-		w.server.logFailure("", errQueueFull)
-		return
+	if accepted {
+		w.queue <- q
 	}
-	w.queue <- q
 }
 
 // reserve makes room for one more query, and starts a worker if none is free. It returns false if
@@ -75,7 +77,9 @@ func (w *packetWorkers) reserve(q *postponedQuery) bool {
 		w.free--
 		w.space -= size
 		q.charge = size
+		q.lookup = lookupResult{} // the result could be outdated by the time that a worker is free
 	default:
+		w.dropped.Store(true)
 		return false
 	}
 	return true
@@ -86,6 +90,7 @@ func (w *packetWorkers) work() {
 	for q := range w.queue {
 		w.dequeued(q)
 		w.answer(q)
+		w.logDrops()
 		retired := w.retire()
 		if retired {
 			return
@@ -99,6 +104,14 @@ func (w *packetWorkers) dequeued(q *postponedQuery) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.space += q.charge
+	}
+}
+
+// logDrops logs a warning if a query has been dropped since the last call.
+func (w *packetWorkers) logDrops() {
+	dropped := w.dropped.Swap(false)
+	if dropped {
+		w.server.logFailure("", errQueueFull)
 	}
 }
 
