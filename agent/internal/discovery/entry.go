@@ -17,16 +17,16 @@ type answer struct {
 	meta  mvcc.Meta
 }
 
-// hidesAllServices reports whether a is a list of services that is empty because ACLs have removed
-// all of them. Spring Cloud's health indicator gets such a list, because it sends no token. Unlike
-// other empty results, this one cannot be due to a loss of data, so the cache serves it during an
-// outage.
+// hidesAllServices reports whether the result is a list of services that is empty because ACLs have
+// removed all of them. Spring Cloud's health indicator gets such a list, because it sends no token.
+// Unlike other empty results, this list cannot be due to a loss of data, so the cache serves it
+// during an outage.
 func (a answer) hidesAllServices() bool {
 	services, ok := a.value.(catalog.ServiceTags)
 	return ok && len(services) == 0 && a.meta.Filtered
 }
 
-// isWorthKeeping reports whether a could be served in an outage.
+// isWorthKeeping reports whether the result could be served in an outage.
 func (a answer) isWorthKeeping() bool { return !IsEmpty(a.value) || a.hidesAllServices() }
 
 // entryKey identifies a cache entry by its query, datacenter and token. The datacenter is empty for
@@ -60,8 +60,9 @@ type entry struct {
 	size      int64
 	confirmed time.Time // when a server last returned this result
 	hold      *hold     // instances that the servers may have lost, or nil
-	// settleUntil is set whenever the hold is revised. Until that time, a response with a lower
-	// index than the entry's may lack an instance that the hold has just released.
+	// settleUntil is set whenever [table.reviseHold] runs, which may stop adding a lost instance to
+	// the result. Until that time, the cache distrusts responses with a lower index than the
+	// entry's, because they may still lack that instance.
 	settleUntil time.Time
 
 	phase phase
@@ -80,7 +81,8 @@ type entry struct {
 
 	// changed is closed and cleared after each refresh. It is nil while nothing waits for that.
 	changed chan struct{}
-	// interrupt ends the current wait of the entry's goroutine, so that it refreshes the entry now.
+	// interrupt wakes the entry's goroutine from its sleep or blocking query, so that the goroutine
+	// refreshes the entry now.
 	interrupt context.CancelFunc
 }
 
@@ -88,10 +90,10 @@ type entry struct {
 type phase int
 
 const (
-	due         phase = iota // a server must confirm it as soon as possible
+	due         phase = iota // a server must confirm the result soon
 	current                  // a blocking query is watching for changes
-	interrupted              // it was current until a refresh failed
-	resting                  // it is idle, and is refreshed only occasionally
+	interrupted              // a refresh of a current entry has failed
+	resting                  // the entry is idle, and is rarely refreshed
 )
 
 func (e *entry) followed() bool { return e.phase == current || e.phase == interrupted }

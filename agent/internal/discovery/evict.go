@@ -92,9 +92,9 @@ func (g *group) add(e *entry, weight int64) {
 	}
 }
 
-// outweighs reports whether entries should be evicted from g rather than from other. The heavier
-// group loses entries first. If both weigh the same, the group with the least recently used entry
-// does.
+// outweighs reports whether entries should be evicted from g rather than from the other group. That
+// is the case if g has the larger weight, or if the weights are equal and g has the least recently
+// used entry.
 func (g group) outweighs(other group) bool {
 	return g.weight > other.weight || (g.weight == other.weight && g.weight > 0 && g.oldest.used.Before(other.oldest.used))
 }

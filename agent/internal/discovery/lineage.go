@@ -15,9 +15,10 @@ type origin struct {
 	// after that index.
 	index   uint64
 	inexact bool
-	// alive is a time at which the generation certainly still had a leader, or zero. It is used to
-	// recognize an unrelated cluster. Only table.state sets it, because a move to an unrelated
-	// cluster removes all entries at once.
+	// alive is a time at which the generation certainly still had a leader, or zero. Another
+	// cluster that already existed at that time cannot be this cluster's replacement. The field is
+	// set only in table.state, and not for each entry, because a move to such a cluster removes all
+	// entries at once.
 	alive time.Time
 }
 
@@ -65,9 +66,10 @@ func (e *entry) origin() origin {
 	return origin{generation: e.meta.Generation, index: e.meta.Index}
 }
 
-// tokenOrigin returns the origin of a token, given the entry that has the token's permissions. It
-// prefers the index since which the token has existed. The result's own index is only an upper
-// bound for that, because changes of other tokens raise it too.
+// tokenOrigin returns a generation and an index at which a token existed. e must be the entry with
+// the token's permissions. The index is the earliest that the servers report for the token. If they
+// report none, it is the result's index, which can be much later, because changes of other tokens
+// raise it too.
 func (e *entry) tokenOrigin() origin {
 	o := e.origin()
 	if granted, _ := e.value.(*acl.Granted); granted != nil && granted.Since > 0 {
@@ -97,11 +99,13 @@ func (o *origin) advance(to origin) {
 }
 
 // noteState updates the cache's record of the servers' state from the metadata of a response. It
-// notices a loss of data, a restore, or a move to another cluster. sent is the time of the request,
-// which is used because the response may have been in transit for a long time.
+// notices a loss of data, a restore, or a move to another cluster. The parameter sent is when the
+// request was sent. It dates the servers' state, because the response may have been in transit for
+// a long time.
 func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
-	// Ignore another generation from a server without a leader, because it may be an earlier one.
-	// Within the current generation, such a server can still report a restore.
+	// If the server has no leader and reports another generation, ignore the response: that
+	// generation may be older than the one that the cache knows. Within the current generation,
+	// such a server can still report a restore.
 	t.metLeader = t.metLeader || meta.KnownLeader
 	if !meta.Generation.Known || (!meta.KnownLeader && meta.Generation != t.state.generation) {
 		return
@@ -152,10 +156,10 @@ func (t *table) knownStateOf(token string) knownState {
 }
 
 // isOutdated reports whether a response must be discarded, because the cache has already learned
-// something newer. sent and now are the cache's knowledge when the request was sent, and now. A
-// response is outdated in three cases:
+// something newer. The first argument is what the cache knew when it sent the request, and the
+// second is what it knows now. A response is outdated in three cases:
 //
-//   - The generation has changed meanwhile, and the response is not from the new one.
+//   - The generation has changed meanwhile, and the response is not from the new generation.
 //   - The server has not yet applied the snapshot restore that removed the token.
 //   - The response denies a lost token that the servers have accepted again meanwhile.
 func (r outcome) isOutdated(sent, now knownState) bool {

@@ -61,7 +61,8 @@ func (t *table) contents() *savedCache {
 // stay inactive until a caller presents the token; see [table.claim].
 func (t *table) load(saved *savedCache) {
 	t.state = origin{generation: saved.Generation, index: saved.Began, inexact: true, alive: t.fromWall(saved.Alive, 0)}
-	if saved.Alive.After(t.config.Now()) { // the clock was set back, so any cluster may have begun since
+	// The clock was set back, so the saved time cannot be compared with the age of another cluster.
+	if saved.Alive.After(t.config.Now()) {
 		t.state.alive = time.Time{}
 	}
 	t.lostAt, t.restoredAt = t.fromWall(saved.LostAt, 0), t.fromWall(saved.RestoredAt, 0)
@@ -87,9 +88,9 @@ func (t *table) load(saved *savedCache) {
 	}
 }
 
-// resumeHold restores the hold of an entry from the cache file. The file stores the held instances
-// as part of the result, so resumeHold moves the instances listed in saved from the result to the
-// hold.
+// resumeHold restores the instances that the cache was adding to an entry's result when it saved
+// its file. The file stores those instances as part of the result, and also lists them separately.
+// resumeHold moves the listed instances from the result to e.hold.
 func (t *table) resumeHold(e *entry, saved []savedItem) {
 	if len(saved) == 0 {
 		return

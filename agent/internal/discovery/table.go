@@ -22,8 +22,8 @@ type table struct {
 	file    *cacheFile   // nil without a data directory
 	bytes   atomic.Int64 // size of all cached results
 
-	// start starts the goroutine that refreshes an entry. watch starts the goroutine that releases
-	// the held instances of a token.
+	// start starts the goroutine that refreshes an entry. watch starts [Cache.watchHolds], which
+	// decides when the cache stops serving a token's lost instances.
 	start   func(*entry)
 	watch   func(o *owner, token string)
 	stopped func() bool

@@ -49,9 +49,10 @@ func (c *Cache) verdictsOn(ctx context.Context, o mvcc.ReadOptions, items []held
 	return reply
 }
 
-// watchHolds ends the holds of one token in the cases that the entries' own results do not reveal:
-// the servers have confirmed an instance's state, its node is gone, or its deadline has passed. It
-// returns when the token has no held instances left.
+// watchHolds decides when the cache stops adding lost instances to the results of one token. It
+// covers the cases that those results do not reveal: the servers have confirmed an instance's
+// state, the instance's node is gone, or its deadline has passed. It returns when the token has no
+// such instances left.
 func (c *Cache) watchHolds(o *owner, token string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -93,8 +94,8 @@ func (c *Cache) hideStopped(o *owner, items []heldItem) {
 	}
 }
 
-// decidedBy returns the token's entries that have a held instance whose hold is ended by one of the
-// verdicts in known.
+// decidedBy returns the token's entries to which the cache adds a lost instance that, according to
+// the given verdicts, it no longer needs to add.
 func (o *owner) decidedBy(known verdicts) (entries []*entry) {
 	for e := range o.entries {
 		if e.hold != nil && slices.ContainsFunc(e.hold.items, func(i heldItem) bool { return releases(known[i.target], isLostQuery(e.value)) }) {

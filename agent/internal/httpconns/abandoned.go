@@ -19,8 +19,8 @@ type socketKey struct{}
 type input struct {
 	// gone is set if the client cannot receive a response.
 	gone bool
-	// waited is the time since the client's last data arrived. closedAfter is the time between that
-	// data and the client's closing of its sending side.
+	// waited is the time since the client's last data arrived. closedAfter is the time from that
+	// arrival until the client closed its sending side.
 	waited, closedAfter time.Duration
 }
 
@@ -37,10 +37,16 @@ func isAbandoned(r *http.Request) bool {
 	return readInput(socket).isAbandoned()
 }
 
-// isAbandoned reports whether the client has given up, rather than half-closed its connection right
-// after the request. It compares the kernel's timestamps with halfCloseWindow and halfCloseGrace. A
-// Unix socket has no timestamps, so its requests never count as abandoned; its client may be a
-// script that never reads responses.
+// isAbandoned reports whether a client that has closed its sending side has given up on its
+// request. A client that closes right after sending (a half-close) may still expect a response. The
+// client has given up in any of these cases:
+//
+//   - It closed its sending side more than halfCloseWindow after the request arrived.
+//   - It cannot receive a response, and the request is older than halfCloseWindow.
+//   - The request is older than halfCloseGrace.
+//
+// The kernel reports these times only for TCP, so a request on a Unix socket never counts as
+// abandoned. Its client may be a script that never reads responses.
 func (in input) isAbandoned() bool {
 	return (in.gone && in.waited > halfCloseWindow) || in.waited > halfCloseGrace || in.closedAfter > halfCloseWindow
 }

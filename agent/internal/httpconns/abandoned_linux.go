@@ -21,8 +21,9 @@ func readInput(socket syscall.RawConn) (in input) {
 			return
 		}
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		// If the agent has sent data since the request arrived, the request was only waiting behind
-		// earlier pipelined requests. That wait does not count.
+		// If the agent has sent data since the request arrived, the request was only queued behind
+		// earlier pipelined requests. Leave the durations at zero, so that this delay does not make
+		// the request count as abandoned.
 		if err != nil || info.Last_data_sent < info.Last_data_recv {
 			return
 		}

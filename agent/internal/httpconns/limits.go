@@ -12,28 +12,30 @@ const (
 	// is more than half of them.
 	maxOtherFiles = 10 << 10
 	// freeHeaderBytes is the size up to which a request header is not counted against the memory
-	// limit. Each further headerBytesPerCharge bytes cost as much as another connection, because
-	// the server's buffer grows by copying.
+	// limit. Beyond that size, every headerBytesPerCharge bytes count as much as one connection.
+	// That is more than the bytes themselves, because the HTTP server repeatedly copies a growing
+	// header into larger buffers.
 	freeHeaderBytes      = 32 << 10
 	headerBytesPerCharge = 8 << 10
-	// reserveGrace is how long a connection is safe from being closed to make room in a full
-	// reserve. New connections wait meanwhile.
+	// reserveGrace is the minimum time for which a connection that exceeds a limit may stay in the
+	// reserve (see [Pool]). If the reserve is full, a new connection waits until the connection
+	// that it would replace has been there for this long.
 	reserveGrace = 250 * time.Millisecond
-	// minIdle is how long a connection must have been idle before it is closed to give its slot to
+	// minIdle is how long a connection must have been idle before the pool may close it to admit
 	// another connection. Closing a frequently used connection could lose a request that is already
 	// on its way.
 	minIdle = time.Second
 	// halfCloseGrace is how long after its start a request keeps running although the client has
-	// closed its sending side. It is shorter than common client timeouts, so that it does not
-	// prolong requests that clients abandon.
+	// closed its sending side. It is shorter than common client timeouts, so a request whose client
+	// has timed out and disconnected is still canceled at once.
 	halfCloseGrace = 500 * time.Millisecond
 	// halfCloseWindow is how soon after a write request the client must close its sending side for
 	// that to count as a half-close. The value allows for delays on a busy host. A client that
 	// closes later has given up, and may already be writing a newer value.
 	halfCloseWindow = 50 * time.Millisecond
 	// firstRequestGrace is how long a stopping server waits for the first request on a connection
-	// that it has just accepted. Clients do not retry a failed first request. During a restart,
-	// this wait also delays new clients.
+	// that it has just accepted. Clients do not retry if the first request on a connection fails. A
+	// longer time would slow down restarts, and so delay new clients.
 	firstRequestGrace = time.Second
 	// nextRequestGrace is how long a stopping server waits for another request on a connection
 	// after a response. A busy client then gets a response with "Connection: close", instead of
@@ -42,7 +44,8 @@ const (
 	// drainPoll is how often a stopping server checks whether its connections are finished.
 	drainPoll = 5 * time.Millisecond
 	// crowdedTime is how long after refusing a connection the pool validates the token of every
-	// request.
+	// request. Without validation, a client could get a larger share of the connections by
+	// inventing tokens.
 	crowdedTime = 10 * time.Second
 	// tokenTimeout is the timeout for validating a request's token.
 	tokenTimeout = 200 * time.Millisecond

@@ -57,7 +57,8 @@ type conn struct {
 	net.Conn
 	pool   *Pool
 	client netip.Addr
-	// name and group identify the client address at one listener.
+	// name and group both identify the pair of client address and listener to which the limit per
+	// client applies.
 	name  string
 	group fair.Caller
 	// awaitsHeader is true between requests. headerRoom is the number of header bytes that may then
@@ -66,9 +67,12 @@ type conn struct {
 	headerRoom   atomic.Int64
 
 	// The pool's lock guards the remaining fields.
-	caller                       fair.Caller // the sender of the latest request
-	watchesLock                  bool        // a lock watch was active at the latest request
-	release                      func()      // frees the slot; nil while in the reserve
+	caller fair.Caller // the sender of the latest request
+	// watchesLock is set if a blocking query on a lock was running when the latest request arrived.
+	watchesLock bool
+	// release frees the memory that is reserved for the connection. It is nil while the connection
+	// exceeds a limit and is kept in the pool's reserve.
+	release                      func()
 	item, idleItem, ordinaryItem fair.Item[*conn]
 	since                        time.Time                              // when it became idle, or entered the reserve
 	waits                        map[*context.CancelCauseFunc]fair.Kind // active blocking requests; several with HTTP/2
@@ -76,8 +80,9 @@ type conn struct {
 	closed                       bool
 }
 
-// callerOf returns the [fair.Caller] for a request on c. Its path is the client address, the kind
-// of request and the token, so each kind gets its own share of a client's slots.
+// callerOf returns the [fair.Caller] to which a request on c is attributed. Requests are grouped by
+// client address, then by kind, and then by token. Each kind of request thus gets its own share of
+// the connections that a client may have.
 func (c *conn) callerOf(k fair.Kind, token string) fair.Caller {
 	if k == fair.LockWatch {
 		k = fair.Waiting

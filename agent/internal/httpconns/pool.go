@@ -1,5 +1,7 @@
-// Package httpconns shares the HTTP connection limits of an agent among its clients. A connection above a limit
-// waits in a small reserve until its request shows whether to serve it. See agent/fair/DESIGN.md.
+// Package httpconns shares the HTTP connection limits of an agent among its clients. A connection
+// within the limits is said to have a slot. A connection above a limit is not refused at once, but
+// kept in a small set called the reserve, until its request shows whether to serve it. See
+// agent/fair/DESIGN.md.
 package httpconns
 
 import (
@@ -20,7 +22,7 @@ import (
 type Config struct {
 	// FileLimit is the process's limit of open files, or zero.
 	FileLimit uint64
-	// Charge counts a connection against the memory limit, until release is called.
+	// Charge counts a connection against the memory limit, until the returned function is called.
 	Charge func(client netip.Addr) (release func(), err error)
 }
 
@@ -53,21 +55,24 @@ func New(c Config) *Pool {
 	}
 }
 
-// SetLimit sets the number of slots for each client address at each listener. Zero means no limit.
+// SetLimit sets how many connections each client address may have at each listener. Zero means no
+// limit.
 func (p *Pool) SetLimit(perClient int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.perClient = perClient
 }
 
-// LastRefusal describes the last connection that was denied a slot or lost it while in use.
+// LastRefusal describes the last connection that a limit kept from being served, or that had to
+// give way to another connection while in use.
 func (p *Pool) LastRefusal() listen.Refusal {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.last
 }
 
-// enter gives a new connection a slot or a place in the reserve. It returns false if ctx ends first.
+// enter adds a new connection to the pool: in a slot if the limits allow that, and otherwise in the
+// reserve. It waits while the reserve is full, and returns false if ctx ends first.
 func (p *Pool) enter(ctx context.Context, c *conn) bool {
 	for {
 		wait := p.tryEnter(c)
@@ -83,7 +88,8 @@ func (p *Pool) enter(ctx context.Context, c *conn) bool {
 	}
 }
 
-// tryEnter returns how long to wait for room in the reserve, or zero on success.
+// tryEnter adds c to the pool and returns zero. If c exceeds a limit and the reserve is full, it
+// instead returns how long to wait before the next try.
 func (p *Pool) tryEnter(c *conn) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -104,8 +110,9 @@ func (p *Pool) tryEnter(c *conn) time.Duration {
 
 // The caller of each of the following methods must hold p.mu.
 
-// takeFreeSlot gives c a free slot. If there is none, the error names the limit, and full is the
-// group of callers that has reached it.
+// takeFreeSlot gives c a slot if no connection limit or memory limit prevents that. Otherwise the
+// error names the limit, and the result full identifies the group of callers that has reached the
+// limit.
 func (p *Pool) takeFreeSlot(c *conn) (full fair.Caller, err error) {
 	if p.perClient > 0 && p.slots.Count(c.group) >= p.perClient {
 		return c.group, fmt.Errorf("this address already has %d open connections, the limit set by limits.http_max_conns_per_client", p.perClient)
@@ -120,9 +127,9 @@ func (p *Pool) takeFreeSlot(c *conn) (full fair.Caller, err error) {
 	return full, err
 }
 
-// takeSlot makes sure that c has a slot, or returns an error. It tries a free slot, and then the
-// slot of an idle connection. If displace is true, it finally tries the slot of a caller that holds
-// more connections than c's caller.
+// takeSlot makes sure that c has a slot, which is a place within the connection limits, or returns
+// an error. It tries a free slot first, and then takes the slot of an idle connection. If displace
+// is true, it finally takes a slot from a caller that has more connections than c's caller.
 func (p *Pool) takeSlot(c *conn, displace bool) error {
 	if c.release != nil || c.closed {
 		return nil
@@ -153,11 +160,12 @@ func (p *Pool) takeSlot(c *conn, displace bool) error {
 	return nil
 }
 
-// displacedBy returns the connection in the group full that must give its slot to c, or nil if
-// there is none.
+// displacedBy returns the connection that must give its slot to c, or nil if there is none. The
+// parameter full identifies the group of callers that has reached its limit, and the connection is
+// chosen from that group.
 //
-// Among a caller's connections, the newest is chosen, because leaked connections are newer than the
-// legitimate ones that they would crowd out. Connections that watch a lock are chosen last.
+// Among a caller's connections, the newest is chosen. If a client leaks connections, the leaked
+// ones are newer than those that it really uses. Connections that watch a lock are chosen last.
 func (p *Pool) displacedBy(c *conn, full fair.Caller) *conn {
 	if heavier := p.slots.Displaced(full, c.caller); heavier != nil {
 		return cmp.Or(p.ordinary.Newest(heavier.caller), p.slots.Newest(heavier.caller))
@@ -168,8 +176,8 @@ func (p *Pool) displacedBy(c *conn, full fair.Caller) *conn {
 	return nil
 }
 
-// place moves c to a slot, and stores release as the function that frees the slot. If release is
-// nil, it moves c to the reserve.
+// place moves c to a slot, and stores the function release, which frees the slot later. If that
+// function is nil, place moves c to the reserve instead.
 func (p *Pool) place(c *conn, release func()) {
 	p.vacate(c)
 	c.release, c.since = release, time.Now()
@@ -207,8 +215,8 @@ func (p *Pool) drop(c *conn) {
 	go c.Conn.Close() // Close blocks until a pending read returns
 }
 
-// attribute records that c now belongs to caller, the sender of its latest request, and whether c
-// watches a lock.
+// attribute records that c now belongs to the given caller, which has sent the latest request on c.
+// It also records whether c watches a lock.
 func (p *Pool) attribute(c *conn, caller fair.Caller, watchesLock bool) {
 	if caller == c.caller && watchesLock == c.watchesLock {
 		return // unchanged, so c keeps its position in age order

@@ -12,11 +12,11 @@ import (
 type connKey struct{}
 
 // Manage makes a server enforce the pool's limits, and sets [fair.SourceKey] in the contexts of its
-// requests. classify returns the kind and the token of a request. valid reports whether a token
-// exists, and is nil if ACLs are disabled.
+// requests. The function classify returns the kind and the token of a request. The function valid
+// reports whether a token exists, and is nil if ACLs are disabled.
 //
-// If a blocking request loses its connection's slot, its context is canceled. The cancellation
-// cause is the error to send to the client.
+// If the connection of a blocking request has to give way to another connection, the request's
+// context is canceled. The cancellation cause is the error to send to the client.
 func (p *Pool) Manage(s *http.Server, classify func(*http.Request) (fair.Kind, string), valid func(ctx context.Context, token string) bool) {
 	s.Handler = &handler{p, s.Handler, classify, valid}
 	s.ConnContext = func(ctx context.Context, socket net.Conn) context.Context {
@@ -48,7 +48,8 @@ type handler struct {
 	valid    func(ctx context.Context, token string) bool
 }
 
-// ServeHTTP passes a request on if its connection has a slot, or if it needs none.
+// ServeHTTP passes a request to the next handler if the connection limits allow that. Requests on a
+// Unix socket and requests of kind [fair.Vital] are served even above the limits.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 1 {
 		if isAbandoned(r) {
@@ -121,7 +122,8 @@ func (c *conn) hasLockWatch() bool {
 	return false
 }
 
-// interruptible returns r with a context that ends if c loses its slot before done is called.
+// interruptible returns r with a context that is canceled if c has to give way to another
+// connection. The caller must call done when the request has finished.
 func (p *Pool) interruptible(c *conn, k fair.Kind, r *http.Request) (_ *http.Request, done func()) {
 	ctx, end := context.WithCancelCause(r.Context())
 	p.mu.Lock()

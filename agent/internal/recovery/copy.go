@@ -61,9 +61,9 @@ func (d Dir) copyMarker() string {
 	return d.path(copyFile)
 }
 
-// CheckCopy returns the recorded [CopyError] if the server has stopped with one earlier. The error
-// persists until an operator deletes the record. Otherwise a supervisor would keep restarting the
-// copy, which would succeed while the original is restarting.
+// CheckCopy returns the recorded [CopyError] if the server has stopped with that error earlier. The
+// error persists until an operator deletes the record. Otherwise a supervisor would keep restarting
+// the copy, and a start would succeed as soon as the original was briefly down.
 func (d Dir) CheckCopy() error {
 	if _, err := os.Lstat(d.copyMarker()); d == "" || err != nil {
 		return nil
@@ -122,21 +122,23 @@ func (m *Monitor) checkTwins(ctx context.Context) *CopyError {
 }
 
 // isCopyOf reports whether this server is a copy of twin, a process with the same node ID at one of
-// this server's former addresses. moved is when this server left that address, or zero if it has
-// not had a leader since.
+// this server's former addresses. moved is when this server left that address, or zero if this
+// server has not had a leader since.
 //
-// If moved is zero, this server has acknowledged no writes, so any twin counts as the original.
-// Otherwise stopping could lose writes, so the twin must have a leader, and must have been running
-// since before the move. The old host of a real move, if it is started again later, does not meet
-// that condition.
+// If moved is zero, this server has acknowledged no writes and can stop safely, so any twin counts
+// as the original. Otherwise stopping could lose writes. The twin then counts as the original only
+// if it has a leader, and has been running since before the move. That excludes a host that was
+// stopped for a real move and started again later.
 func (m *Monitor) isCopyOf(twin Status, moved time.Time) bool {
 	return moved.IsZero() || (twin.Leader != "" && twin.Account.Uptime > m.Now().Sub(moved).Abs())
 }
 
 // isOutdatedBy reports whether this server must stop because twin, a process with the same node ID,
 // has taken over this server's data and has a leader. That happens if the old host is started again
-// after a move. The twin must have moved before this process started, so [Monitor.isCopyOf] cannot
-// also stop the twin.
+// after a move.
+//
+// The move must have happened before this process started. [Monitor.isCopyOf] stops the twin only
+// if this process started before the move, so the two rules cannot stop both servers.
 func (m *Monitor) isOutdatedBy(twin Status) bool {
 	move, known := twin.Account.Moves[m.lastAddress]
 	uptime, last := time.Since(m.started), m.LastIndex()
@@ -145,9 +147,10 @@ func (m *Monitor) isOutdatedBy(twin Status) bool {
 		return false
 	}
 	wroteNothing := last == m.OpenedIndex && !m.hasHadLeader()
-	// A server that has had a leader may have acknowledged writes that the twin lacks, especially
-	// if it started first and so had the client agents. It stops only if it started recently, after
-	// the twin, and its log is no longer than the twin's.
+	// If this server has had a leader, it may have acknowledged writes that the twin lacks. That is
+	// most likely if this server started before the twin, because the client agents then connected
+	// to this server. It therefore stops only if it started recently, later than the twin, and its
+	// log is no longer than the twin's.
 	startedRecently := uptime <= twin.Account.Uptime && uptime <= maxOutdatedTime
 	return wroteNothing || (startedRecently && last <= twin.LastIndex)
 }

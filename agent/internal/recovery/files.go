@@ -134,10 +134,10 @@ func (d Dir) Replaced() bool {
 	return d != "" && err == nil
 }
 
-// CheckReplaced returns the recorded [ReplacedError] if the server has stopped with one earlier. It
-// first queries peers, the other servers of the server's own cluster. If one of them shows that the
-// cluster had a leader at the time of the recovery, the stop was a mistake, so CheckReplaced
-// removes the record and returns nil.
+// CheckReplaced returns the recorded [ReplacedError] if the server has stopped with that error
+// earlier. It first queries peers, the other servers of the server's own cluster. If a peer shows
+// that the cluster had a leader at the time of the recovery, the server should not have stopped.
+// CheckReplaced then removes the record and returns nil.
 func (d Dir) CheckReplaced(ctx context.Context, peers []string, status StatusFunc) error {
 	replaced := &ReplacedError{Dir: d}
 	if err := d.read(replacedFile, replaced); errors.Is(err, fs.ErrNotExist) {
@@ -153,9 +153,10 @@ func (d Dir) CheckReplaced(ctx context.Context, peers []string, status StatusFun
 	return replaced
 }
 
-// contradicts reports whether s shows that its cluster had a leader at the time recovered, and so
-// was not replaced by that recovery. A server of release 0.8 or earlier reports no outages, so its
-// current leader counts instead.
+// contradicts reports whether s shows that its cluster had a leader when a recovery began, at the
+// time given by the parameter recovered. Such a recovery has not replaced the cluster. A server of
+// release 0.8 or earlier reports no outages, so for that server contradicts reports whether it has
+// a leader now.
 func (s Status) contradicts(recovered time.Time) bool {
 	if s.Account == nil {
 		return s.Leader != ""

@@ -3,9 +3,9 @@ package recovery
 import "time"
 
 const (
-	// searchTime is how long a server that is prepared for a recovery must find no reason to wait
-	// before it recovers. A recovery therefore cannot begin during a shorter outage, and shorter
-	// outages are not recorded.
+	// searchTime is how long a server that is prepared for a recovery looks for a working cluster,
+	// without finding a reason to delay, before it recovers. Periods without a leader that are
+	// shorter than searchTime are not recorded, because no recovery can begin during them.
 	searchTime = 3 * time.Second
 	// tick is the polling interval of [Monitor] and [Turn].
 	tick = 500 * time.Millisecond
@@ -30,17 +30,18 @@ const (
 	// comes up late. A server that has worked for longer may be the one that its operator wants to
 	// keep.
 	maxOutdatedTime = 5 * time.Minute
-	// aloneGrace applies to a server that has met a recovered cluster, but reaches too few voters
-	// to confirm that its own cluster had no leader. It looks for a leader for this long before it
-	// stops.
+	// aloneGrace is how long a server keeps looking for a leader before it stops in favor of a
+	// recovered cluster. It applies only if too few voters respond to confirm that the server's own
+	// cluster had no leader when the recovery began.
 	aloneGrace = 5 * time.Second
-	// recheckInterval is the pause before a server again queries a recovered server, or a process
-	// with its own node ID, whose last response did not make it stop.
+	// recheckInterval is the pause before this server repeats a status request whose response gave
+	// it no reason to stop. Such requests go to servers of a recovered cluster, and to processes
+	// with this server's node ID.
 	recheckInterval = 2 * time.Second
-	// noticeTime is how long a replaced server waits before it stops, so that its notice to the
-	// other servers can leave the host.
+	// noticeTime is how long a server whose cluster was replaced by a recovery waits before it
+	// stops. The delay lets its message about the recovery leave the host for the other servers.
 	noticeTime = 100 * time.Millisecond
-	// repeatInterval is how often a waiting server logs the reason for its wait again. It is below
-	// two minutes, because "muster doctor" quotes only the messages of the last two minutes.
+	// repeatInterval is how often a server whose recovery is delayed logs the reason again. It is
+	// below two minutes, because "muster doctor" quotes only the messages of the last two minutes.
 	repeatInterval = time.Minute
 )

@@ -22,9 +22,10 @@ type Pool interface {
 }
 
 // Monitor decides whether a running server must stop. It records the periods in which the server's
-// cluster had no leader, and fails if it meets a cluster whose recovery began during one of them.
-// It also fails if it meets another process with the same node ID, and this server's data is a copy
-// or is outdated.
+// cluster had no leader. The server must stop in two cases:
+//
+//   - It meets a cluster that was created by a recovery during one of those periods.
+//   - It meets another process with the same node ID, and its own data is a copy or is outdated.
 type Monitor struct {
 	Dir  Dir
 	Pool Pool
@@ -44,8 +45,8 @@ type Monitor struct {
 	StatusOf func(context.Context, gossip.Relative) (Status, error)
 	// StatusAt requests the status of another process that has this server's node ID.
 	StatusAt AddressFunc
-	// Notify tells the other servers of this cluster about a server of the recovered cluster that
-	// has replaced it.
+	// Notify tells the other servers of this cluster that a recovery has replaced their cluster.
+	// Its argument is a server of the recovered cluster.
 	Notify func(gossip.Relative)
 	// Now returns the wall-clock time.
 	Now    func() time.Time
@@ -73,7 +74,8 @@ type Monitor struct {
 // this process began a recovery, or zero if it did not.
 func (m *Monitor) Load(led, recovered time.Time) {
 	if err := m.Dir.read(outagesFile, &m.confirmed); err != nil {
-		m.confirmed = nil // safe, because a recovery stops a server only in an outage
+		// Without recorded outages, no past outage can make this server stop by mistake.
+		m.confirmed = nil
 	}
 	m.started = time.Now()
 	m.loadMoves()
@@ -177,9 +179,9 @@ func (m *Monitor) observe(ctx context.Context) {
 	}
 }
 
-// record periodically records on disk that this server has a leader. After an outage of this
-// server, it also asks the other servers whether they had a leader, and stores the part of the
-// outage that the whole cluster shared.
+// record periodically records on disk that this server has a leader. After this server has been
+// without a leader, record also asks the other servers when they had none. It stores the periods in
+// which the whole cluster had no leader.
 func (m *Monitor) record(ctx context.Context) {
 	var noted time.Time
 	for tries := 0; backoff.Sleep(ctx, tick); {
@@ -215,8 +217,9 @@ func (m *Monitor) livePeers() []string {
 }
 
 // isReplacedBy reports whether the recovery that created the cluster of r began while this cluster
-// had no leader. That must be true for two versions of the recovery's time: the time in the
-// recovered cluster's ID, and this server's clock minus the age that r reports.
+// had no leader. The other host's clock may be wrong, so the recovery's time is determined in two
+// ways, and both results must lie within an outage. One is the time in the recovered cluster's ID.
+// The other is this server's current time minus the recovery's age, as reported by r.
 func (m *Monitor) isReplacedBy(ctx context.Context, r gossip.Relative, a *relativeTimes) bool {
 	if time.Since(a.asked) < recheckInterval {
 		return false
@@ -245,9 +248,9 @@ func (m *Monitor) isReplacedBy(ctx context.Context, r gossip.Relative, a *relati
 // cluster had no leader at t. If necessary, it asks the other servers, because enough voters must
 // confirm an outage; see [commonOutages].
 //
-// If alone is true, it also accepts an outage that too few voters have confirmed. That requires
-// that this server has had no leader since t, and that every other live server of the cluster
-// responds and has no leader either.
+// If the parameter alone is true, the list may also contain an outage that too few voters have
+// confirmed. Two conditions apply: this server has had no leader since t, and every other live
+// server of the cluster responds that it has no leader either.
 func (m *Monitor) outagesAround(ctx context.Context, t time.Time, alone bool) Outages {
 	confirmed, ended, current := m.outages()
 	own := slices.Concat(ended, current)

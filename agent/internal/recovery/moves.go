@@ -11,9 +11,9 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// moves maps each former address of a server's data to the time of the move. That time is the start
-// of the process that first had a leader at the next address, or zero if no process has had a
-// leader there yet.
+// moves maps each former address of a server's data to the time at which the data left that
+// address. The time is the start time of the first process that found a leader at the next address.
+// It is zero if no process has found a leader there yet.
 type moves map[string]time.Time
 
 // forks maps each former address of a server's data to the last log index that the data had when it
@@ -40,8 +40,9 @@ func (d Dir) readMoves(address string) moves {
 	return former
 }
 
-// completed returns a copy of m for a process that has found a leader. Each move without a time
-// gets started, the start time of that process. Only the newest maxMoves moves are kept.
+// completed returns a copy of m for a process that has found a leader. In the copy, each zero time
+// is replaced by the parameter started, which is the start time of that process. Only the newest
+// maxMoves moves are kept.
 func (m moves) completed(started time.Time) moves {
 	out := moves{}
 	for at, moved := range m {
@@ -56,8 +57,8 @@ func (m moves) completed(started time.Time) moves {
 	return out
 }
 
-// storeAddress records address as the data's current address, and former as its earlier ones. It
-// writes nothing if the address is unchanged.
+// storeAddress records the data's current address, and the earlier addresses in the map former. It
+// writes nothing if the current address is already recorded.
 func (d Dir) storeAddress(address string, former moves) error {
 	var last string
 	switch err := d.read(addressFile, &last); {
@@ -105,9 +106,9 @@ func (m *Monitor) formerAddresses() moves {
 	return m.former
 }
 
-// recordAddress records this server's address on disk. After a move, it first waits until the
-// server has a leader. Until then, every start still detects the move, and checks whether the
-// original is running at the former address.
+// recordAddress records this server's address on disk. If the address has changed, recordAddress
+// first waits until the server has a leader. Until then, the old address stays on disk, so that
+// every restart checks again whether the original server is running there.
 func (m *Monitor) recordAddress(ctx context.Context) {
 	var err error
 	if _, moved := m.Dir.MovedFrom(m.Address); moved {

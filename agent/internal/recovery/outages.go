@@ -30,10 +30,12 @@ func (list Outages) intersect(other Outages) (both Outages) {
 
 func (list Outages) newest() Outages { return list[max(len(list)-maxOutages, 0):] }
 
-// commonOutages returns the parts of the outages in own during which none of the servers in others
-// had a leader either. self is this server's ID. proven reports whether every possible quorum of
-// voters includes a server that has reported those outages. If so, the cluster cannot have had a
-// leader during them.
+// commonOutages returns the periods in which neither this server nor any of the other servers had a
+// leader. The parameter own lists this server's outages, self is its node ID, and others has the
+// other servers' statuses.
+//
+// The result proven is true if every possible quorum of voters includes a server that has reported
+// those periods. A leader needs a quorum, so the cluster then certainly had no leader during them.
 func commonOutages(own Outages, self string, voters []string, others map[string]Status) (outages Outages, proven bool) {
 	outages = own
 	for _, s := range others {

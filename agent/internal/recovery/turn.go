@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
-// Outcome says what a server that is prepared for a recovery does when its wait ends.
+// Outcome says what a server that is prepared for a recovery does after [Turn.Await] returns.
 type Outcome int
 
 const (
@@ -31,7 +31,8 @@ type Wait struct {
 	// Reason says why the server waits, and Fix what the operator can do. Neither names a server,
 	// so they may be shown without authorization.
 	Reason, Fix string
-	// Servers lists the servers that cause the wait, by node name, or by ID if the name is unknown.
+	// Servers lists the servers that delay the recovery, by node name, or by ID if the name is
+	// unknown.
 	Servers string
 }
 
@@ -71,7 +72,7 @@ type Turn struct {
 	newer   map[string]bool // the prepared servers whose data was newer than this server's
 }
 
-// Waiting returns the current reason for the wait.
+// Waiting returns the reason why the recovery has not begun yet.
 func (t *Turn) Waiting() Wait {
 	if w := t.waiting.Load(); w != nil {
 		return *w
@@ -79,9 +80,9 @@ func (t *Turn) Waiting() Wait {
 	return waitLooking
 }
 
-// Await waits until the server may recover, or until it finds a running cluster. It returns Recover
-// once there has been no reason to wait for searchTime. If it finds a cluster with a leader, it
-// returns Cancel or Yield, together with that leader.
+// Await blocks until the server may recover, or until it finds a running cluster. It returns
+// Recover once searchTime has passed without any reason to delay the recovery. If it finds a
+// cluster with a leader, it returns Cancel or Yield, together with that leader.
 func (t *Turn) Await(ctx context.Context) (Outcome, gossip.Member, error) {
 	if err := t.Announce(t.Rank.tag()); err != nil {
 		return Cancel, gossip.Member{}, fmt.Errorf("cannot announce the prepared recovery: %w", err)
@@ -124,10 +125,13 @@ func findLeader(servers []gossip.Member, running map[string]Status) (gossip.Memb
 	return gossip.Member{}, false
 }
 
-// outcomeWithLeader decides how this server starts after it has found a leader. The server gives up
-// its data only if the leader's cluster comes from a recovery, and does not list this server as a
-// voter. In addition, a server of that cluster must either have had newer data, or be listed in
-// peers.json while the recovery is later than this server's data.
+// outcomeWithLeader decides how this server starts after it has found a leader. It returns Yield,
+// with which the server gives up its data, only if all of these conditions are met:
+//
+//   - The leader's cluster was created by a recovery.
+//   - That cluster does not list this server as a voter.
+//   - A server of that cluster has announced newer data than this server's. Alternatively,
+//     peers.json lists a server of that cluster, and the recovery is later than this server's data.
 func (t *Turn) outcomeWithLeader(leader gossip.Member, servers []gossip.Member, status Status) Outcome {
 	recovered := leader.Recovered()
 	if recovered.IsZero() || slices.Contains(status.Voters, t.ID) {
