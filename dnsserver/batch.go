@@ -13,28 +13,31 @@ import (
 )
 
 // A goroutine that reads a batch of UDP queries answers those queries one after another. A query
-// that waited there, for example for a recursor, would delay the rest of the batch. The reader
-// therefore only attempts each query, and postpones the query unless it is known not to wait. A
-// worker then answers a postponed query from the beginning, with the same code.
+// that blocked there, for example on a recursor, would delay the rest of the batch. That goroutine
+// therefore answers a query only if doing so is known not to block. Otherwise it postpones the
+// query: a goroutine of [packetWorkers] answers it again from the beginning, with the same code.
 //
-// Three rules keep waits out of a batch, also those that future code adds:
+// Three rules keep the reading goroutine from blocking, even in code that is added later:
 //
-//   - Only the kinds of name that [query.suitsBatch] lists are attempted.
+//   - It tries only the kinds of name that [query.suitsBatch] lists.
 //   - [read] uses only [MemoryLookup], which has no context to wait on.
-//   - Any other attempt to wait on the query's context ends at once, and postpones the query.
+//   - Any other wait on the query's context ends at once, and postpones the query.
 //
-// An attempt that is postponed must have no lasting effect, or the query would count twice.
+// The work that is done before a query is postponed must have no lasting effect, such as
+// incrementing a metric. Otherwise the effect would happen twice.
 
-// errPostponed ends an attempt to answer a query within its batch. It never reaches a client.
+// errPostponed means that a UDP query could block, and must be answered on another goroutine. It
+// never reaches a client.
 var errPostponed = errors.New("the query is postponed")
 
-// batchContext is the context of an attempt to answer a query within its batch. A reader reuses
-// one batchContext for all of its queries.
+// batchContext is the context of a UDP query while the goroutine that has read it tries to answer
+// it without blocking. That goroutine reuses one batchContext for all of its queries.
 type batchContext struct {
 	client    netip.Addr
 	postponed atomic.Bool
-	// lookup is the result of the attempt's catalog lookup, if there was one. The worker reuses the
-	// result, so that the lookup counts only once in the metrics of the store.
+	// lookup is the result of the query's catalog lookup, if there was one. If the query is then
+	// passed to another goroutine, that goroutine reuses the result, so that the store's metrics
+	// count the lookup only once.
 	lookup lookupResult
 }
 
@@ -50,10 +53,11 @@ func (c *batchContext) reset(client netip.Addr) {
 	c.postponed.Store(false)
 }
 
-// Deadline reports that the attempt has no deadline.
+// Deadline reports that the context has no deadline.
 func (c *batchContext) Deadline() (time.Time, bool) { return time.Time{}, false }
 
-// Done postpones the query, and returns a closed channel.
+// Done returns a closed channel, so that the caller does not block. It also marks the query to be
+// answered again on a goroutine that may block.
 func (c *batchContext) Done() <-chan struct{} {
 	c.postponed.Store(true)
 	done := make(chan struct{})
@@ -61,7 +65,8 @@ func (c *batchContext) Done() <-chan struct{} {
 	return done
 }
 
-// Err postpones the query, and returns [context.Canceled].
+// Err returns [context.Canceled]. Like Done, it marks the query to be answered again on a goroutine
+// that may block.
 func (c *batchContext) Err() error {
 	c.postponed.Store(true)
 	return context.Canceled
@@ -75,18 +80,20 @@ func (c *batchContext) Value(key any) any {
 	return nil
 }
 
-// inBatch reports whether the query is being attempted within its batch, where it must not wait.
+// inBatch reports whether the query is being answered by the goroutine that reads batches of UDP
+// packets. That goroutine must not block.
 func (q *query) inBatch() bool { return q.batch != nil }
 
 // postpone marks the query to be answered again by a worker goroutine. The caller should return
 // without completing the reply, which will be discarded.
 func (q *query) postpone() { q.batch.postponed.Store(true) }
 
-// isPostponed reports whether the query was passed on to a worker goroutine, so that the reply of
-// this attempt will be discarded.
+// isPostponed reports whether the query is marked to be answered again on another goroutine. The
+// reply that is being built now will then be discarded.
 func (q *query) isPostponed() bool { return q.inBatch() && q.batch.postponed.Load() }
 
-// suitsBatch reports whether the question is of a kind that memory alone can usually answer.
+// suitsBatch reports whether the question is of a kind that can usually be answered from memory,
+// without blocking.
 func (q *query) suitsBatch() bool {
 	if q.zone == nil || inReverseZone(q.name) || q.qtype == dns.TypeSOA || q.qtype == dns.TypeNS {
 		return false
@@ -99,10 +106,12 @@ func (q *query) suitsBatch() bool {
 	}
 }
 
-// answerSuitsBatch reports whether the answer from plan p is quick enough to build within a batch
-// of UDP queries. An answer with host names is not, because resolving them can wait for recursors.
-// A large answer is not either: it does not wait, but worker goroutines can build many of them in
-// parallel on all cores.
+// answerSuitsBatch reports whether the answer from plan p is quick enough to build on the goroutine
+// that reads batches of UDP queries. Two kinds of answer are left to other goroutines:
+//
+//   - An answer with host names, because resolving them can block on recursors.
+//   - A large answer, because separate goroutines can build many such answers in parallel on all
+//     cores.
 func (q *query) answerSuitsBatch(p *plan, weighted bool) bool {
 	records := min(len(p.candidates), q.maxAnswers)
 	if weighted && q.qtype != dns.TypeSRV {

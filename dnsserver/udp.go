@@ -23,13 +23,14 @@ type packetServer struct {
 	// readCtx ends when the server stops reading queries.
 	readCtx context.Context
 
-	// spare holds the readers that no helper uses. Its capacity limits the number of helpers.
+	// spare holds the buffers for additional reading goroutines (helpers) that are not running. Its
+	// capacity limits the number of helpers.
 	spare   chan *packetReader
 	helpers sync.WaitGroup
 }
 
 // run answers queries until readCtx ends or the socket fails permanently. When it returns, the
-// workers may still be answering postponed queries.
+// goroutines of [packetWorkers] may still be answering slow queries.
 func (p *packetServer) run() error {
 	p.spare = make(chan *packetReader, min(runtime.GOMAXPROCS(0), maxUDPReaders)-1)
 	for range cap(p.spare) {
@@ -45,7 +46,8 @@ func (p *packetServer) run() error {
 	return err
 }
 
-// startHelper starts another reader, unless all readers are busy.
+// startHelper starts another goroutine that reads and answers queries, unless the maximum number of
+// them is already running.
 func (p *packetServer) startHelper() {
 	select {
 	case r := <-p.spare:
@@ -81,7 +83,9 @@ func (r *packetReader) serve() error {
 	return nil
 }
 
-// help answers batches until the socket is empty. It leaves errors to the first reader.
+// help reads and answers batches of queries on an additional goroutine, until the socket is empty.
+// It ignores read errors, because [packetReader.serve] keeps reading the same socket and handles
+// them.
 func (r *packetReader) help() {
 	for r.readCtx.Err() == nil {
 		if n, _ := r.serveBatch(false); n == 0 {
@@ -90,8 +94,9 @@ func (r *packetReader) help() {
 	}
 }
 
-// serveBatch reads the queries that are queued, and answers or postpones each of them. If wait is
-// set, it waits for the first query. It returns the number of queries.
+// serveBatch reads the queries that are queued in the socket. It answers each query at once, or
+// passes it to [packetWorkers] if answering could block. If the socket is empty and the argument is
+// true, serveBatch blocks until a query arrives. It returns the number of queries.
 func (r *packetReader) serveBatch(wait bool) (int, error) {
 	if r.io == nil {
 		r.io = r.socket.newBatchIO()
@@ -114,8 +119,8 @@ func (r *packetReader) serveBatch(wait bool) (int, error) {
 	return len(batch), nil
 }
 
-// attempt stores the reply to a query in the packet. If the query may have to wait, attempt passes
-// the query to the workers instead, and leaves the reply empty.
+// attempt tries to answer the query in p without blocking, and stores the reply in p. If answering
+// could block, it passes the query to [packetWorkers] instead, and leaves the reply empty.
 func (r *packetReader) attempt(p *packet) {
 	r.ctx.reset(p.from.host())
 	p.reply = r.server.respond(&r.ctx, p.query, p.reply[:0], UDP, &r.scratch)

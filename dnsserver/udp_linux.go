@@ -59,10 +59,10 @@ const bufferStride = maxUDPQuery + 1
 
 // multiIO reads a batch of packets with one system call, and sends their replies with another.
 //
-// It makes the system calls itself, because it needs two things that ReadBatch and WriteBatch of
-// golang.org/x/net lack. Its calls take no lock on the socket, so several readers can work at once.
-// And its calls never block, so they need not wake the runtime's monitor thread. DESIGN.md has the
-// measurements.
+// It makes the system calls itself, because that has two advantages over ReadBatch and WriteBatch
+// of golang.org/x/net. The calls take no lock on the socket, so several goroutines can read at
+// once. They also never block, so they can bypass the Go scheduler, which would otherwise wake its
+// monitor thread. DESIGN.md has the measurements.
 type multiIO struct {
 	socket *packetSocket
 	raw    syscall.RawConn
@@ -109,7 +109,8 @@ func newMultiIO(p *packetSocket) (*multiIO, error) {
 			h.Control = &m.controls[i*p.controlSize]
 		}
 	}
-	// A seccomp filter can forbid these calls. A call without messages has no other effect.
+	// Test whether a seccomp filter forbids recvmmsg or sendmmsg. A call without messages neither
+	// reads nor sends anything.
 	for _, number := range []uintptr{unix.SYS_RECVMMSG, unix.SYS_SENDMMSG} {
 		if _, err := m.callOnce(number, nil); errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) {
 			m.close()
@@ -202,8 +203,9 @@ type messageCall struct {
 	count    int
 	errno    syscall.Errno
 
-	// once and untilReady make the call for the methods of [syscall.RawConn]. They are fields,
-	// because a new function value for each call would be allocated on the heap.
+	// These callbacks make the system call. They are passed to the methods Control and Read of
+	// [syscall.RawConn], respectively. They are stored in fields, because a new function value for
+	// each call would be allocated on the heap.
 	once       func(fd uintptr)
 	untilReady func(fd uintptr) bool
 }

@@ -79,9 +79,11 @@ func (p *packetSocket) logWriteError(err error) {
 // sender describes where a query came from, and so where its reply goes.
 type sender struct {
 	address netip.AddrPort
-	// scope is the interface index of a link-local client if address has no zone, and otherwise zero.
+	// scope is the index of the network interface of a client with an IPv6 link-local address. It
+	// is zero for other clients, and if the address above already names the interface in its zone.
 	scope uint32
-	// generic replaces address if the socket is not a *net.UDPConn.
+	// generic is the client's address if the socket is not a *net.UDPConn. The fields above are
+	// then unused.
 	generic net.Addr
 	// source is the control message that selects the source address of the reply, or nil. It is
 	// shared, and must not be modified.
@@ -150,9 +152,9 @@ type packet struct {
 
 // batchIO reads and writes batches of packets on one socket, for one goroutine.
 type batchIO interface {
-	// read returns the packets that are queued, and whether they have filled the batch. The packets
-	// are valid until the next read. If none is queued, read waits for one packet if wait is set.
-	// It never waits for the batch to fill.
+	// read returns the packets that are queued in the socket, and whether they have filled the
+	// batch. The packets are valid until the next call. If the socket is empty and the argument is
+	// true, the method blocks until one packet arrives. It never waits for the batch to fill.
 	read(wait bool) (batch []packet, full bool, err error)
 	// write sends the replies in a batch that are not empty. A reply that cannot be sent does not
 	// affect the other replies. If the socket's send buffer is full, write may stop and return the
@@ -162,8 +164,9 @@ type batchIO interface {
 	close()
 }
 
-// singleIO is the batchIO for any socket. Its batches have one packet, and its reads always wait.
-// The helpers of a [packetServer] therefore run until the server stops.
+// singleIO is the batchIO for any socket. It reads one packet at a time, and always blocks until a
+// packet arrives. The additional reading goroutines of a [packetServer] therefore never find the
+// socket empty, and run until the server stops.
 type singleIO struct {
 	socket          *packetSocket
 	batch           [1]packet

@@ -7,13 +7,15 @@ import (
 	"sync/atomic"
 )
 
-// postponedQuery is a UDP query that could not be answered within its batch.
+// postponedQuery is a UDP query that the goroutine that read it could not finish without delaying
+// other queries. [packetWorkers] finishes it on another goroutine.
 type postponedQuery struct {
 	socket *packetSocket
 	query  []byte
 	from   sender
 	lookup lookupResult // see [batchContext]
-	// reply replaces query if a reader has built the reply, but could not send it without waiting.
+	// reply is set instead of the query if the reply is already built, but the socket's send buffer
+	// was full.
 	reply []byte
 	// charge is the number of bytes that the query has taken from the queue's capacity.
 	charge int
@@ -21,21 +23,22 @@ type postponedQuery struct {
 
 var errQueueFull = fmt.Errorf("dropped a UDP query, because %d queries are in progress and the queue is full", maxUDPQueries)
 
-// packetWorkers answers the postponed queries of all UDP sockets, each on a goroutine of its own.
-// The readers never wait for a worker, so they keep answering from memory while the recursors or the
-// servers are silent.
+// packetWorkers answers the UDP queries that may block, each on a separate goroutine (a worker).
+// The goroutines that read the sockets never wait for a worker. They can therefore keep answering
+// other queries from memory while the recursors or the Muster servers do not respond.
 //
-// Above maxUDPQueries, further queries wait in a queue. The queue takes the place of the sockets'
-// receive buffers, which the readers keep empty, so it holds at least as many queries as those
-// buffers. If the queue is full too, queries are dropped, as the kernel would drop them.
+// If maxUDPQueries workers are busy, further queries wait in a queue. They cannot wait in the
+// sockets' receive buffers, because reading never stops, so the queue holds at least as many
+// queries as those buffers. If the queue is full too, queries are dropped, as the kernel would drop
+// them.
 type packetWorkers struct {
 	server *Server
 	// ctx ends when active queries are canceled.
 	ctx   context.Context
 	queue chan *postponedQuery
 	group sync.WaitGroup
-	// dropped is set when a query is dropped. A worker logs that, because writing to a log file
-	// could make a reader wait.
+	// dropped is set when a query is dropped. A worker goroutine logs the drop later, because
+	// writing to a log file could block the goroutine that reads the socket.
 	dropped atomic.Bool
 
 	mu      sync.Mutex
@@ -47,13 +50,15 @@ type packetWorkers struct {
 	space int
 }
 
-// newPacketWorkers returns the workers for sockets whose receive buffers have the given total size.
+// newPacketWorkers returns a pool of goroutines for UDP queries that may block. bufferBytes is the
+// total size of the sockets' receive buffers, and determines the size of the pool's queue.
 func newPacketWorkers(ctx context.Context, s *Server, bufferBytes int) *packetWorkers {
 	space := min(max(bufferBytes, minUDPQueueBytes), maxUDPQueueBytes)
 	return &packetWorkers{server: s, ctx: ctx, space: space, queue: make(chan *postponedQuery, maxUDPQueries+space/queuedQueryBytes)}
 }
 
-// add passes a query to a worker, or drops the query. It never waits.
+// add queues a query for a worker goroutine, or drops the query if the queue is full. It never
+// blocks.
 func (w *packetWorkers) add(q *postponedQuery) {
 	accepted := w.reserve(q)
 	if accepted {

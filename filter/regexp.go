@@ -6,8 +6,10 @@ import (
 	"regexp/syntax"
 )
 
-// maxTrialSize is the estimated program size, in instructions, above which Regexp may reject a
-// pattern without compiling it to get the exact count. A program of this size takes about 2 MB.
+// maxTrialSize limits the memory that [Regexp] spends on compiling a pattern that it will reject
+// anyway. Regexp normally compiles an oversized pattern, so that its error can state the exact
+// number of instructions. It skips that step if the pattern needs more than maxTrialSize
+// instructions, which take about 2 MB.
 const maxTrialSize = 50_000
 
 // Regexp compiles the regular expression text. It returns an error if the program has more than

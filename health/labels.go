@@ -69,8 +69,9 @@ func (p *TrafficPolicy) label(entries []Entry, c Caller) []Entry {
 	return entries
 }
 
-// write sets the labels of each element of entries to the effective weight of the element of
-// weighted at the same position.
+// write publishes each instance's effective weight in the instance's metadata or tags, as l
+// specifies. It computes the weight from weighted[i], and stores the labeled service in entries[i].
+// The two slices must list the same instances in the same order.
 func (l *WeightLabels) write(entries, weighted []Entry, c Caller) {
 	serving := slices.ContainsFunc(weighted, func(e Entry) bool { return e.baseShare(&c).Reason == Serving })
 	for i := range entries {

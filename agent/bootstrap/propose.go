@@ -23,9 +23,10 @@ var errVoid = errors.New("a server has a configuration in which no leader can be
 // This server is listed in it, but cannot safely install it.
 var errStuck = errors.New("a configuration exists in which no leader can be elected")
 
-// errLeftOut means that an earlier proposal cannot be abandoned safely, because some of its servers
-// respond but are not part of the new proposal. Usually those servers have no bootstrap_expect; see
-// [visibleTo].
+// errLeftOut means that this server cannot propose a new initial Raft configuration, because an
+// interrupted earlier proposal might still form a second cluster. The earlier proposal lists
+// servers that are running, but that the new proposal leaves out. Usually they are left out because
+// they have no bootstrap_expect; see [visibleTo].
 var errLeftOut = errors.New("cannot bootstrap without the servers of an interrupted attempt")
 
 // stuck checks whether a configuration that has never had a leader has too few available servers to

@@ -129,7 +129,9 @@ func (r *resolver) zooKeeper() {
 	}
 }
 
-// protocol resolves the shared settings, except the addresses.
+// protocol reads the settings that the etcd and ZooKeeper front ends have in common: TLS, limits
+// and tokens. The first argument names the front end. The method stores the TLS settings in *secure
+// and the rest in p. It does not read the listen addresses.
 func (r *resolver) protocol(name string, p *Protocol, secure *certs.Settings) {
 	mapping := name + ".certificate_tokens"
 	p.TLS, *secure = r.boolean("tls."+name+".enabled"), r.protocolTLS(name, r.out.Server)

@@ -106,9 +106,10 @@ func (f *foreignClusters) dropForeign(c candidate) bool {
 		return true
 	}
 	if r := f.table.records.find(incarnationKey{c.name, c.meta.incarnation}); f.self.foreign(c.meta.tags) && r != nil && c.name != f.self.name {
-		// Keep a client agent whose tag names the cluster from which this one was recovered. While
-		// client agents move to a recovered cluster, gossip still carries their old tags. A client
-		// agent that really returns to the old cluster sends a kindCluster message itself.
+		// The member's tag names another cluster, so drop the member, with one exception. After a
+		// recovery, client agents move from the old cluster to this one, and gossip may still carry
+		// their old tags. Keep a client agent if its tag names that old cluster. If the agent has
+		// really returned to the old cluster, it says so in a kindCluster message.
 		if c.isServer() || c.meta.tags[ClusterTag] != f.self.published.Load().tags[PredecessorTag] {
 			f.drop(r, c.meta)
 		}

@@ -51,8 +51,9 @@ const (
 	// quarter of the memory to other services, and one token leaves an eighth to other tokens.
 	serviceFactor = 3
 	tokenFactor   = 7
-	// freeReasonBytes is the longest reason with which maintenance mode is exempt from the memory
-	// limit.
+	// freeReasonBytes limits the length of the reason text that an operator gives for maintenance
+	// mode. With a reason up to this length, enabling maintenance mode succeeds even if the memory
+	// limit is reached.
 	freeReasonBytes = 1 << 10
 )
 

@@ -20,8 +20,9 @@ func (s librarySink) find(k kind, key []string, from []metrics.Label) *series {
 	}
 	name := strings.Join(key, ".")
 	if name == "raft.fsm.applyBatch" {
-		// Existing dashboards use this name. It is otherwise unused, because all entries are
-		// applied in batches.
+		// Existing dashboards expect the name raft.fsm.apply. The Raft library never emits that
+		// metric here, because all entries are applied in batches, so the batch metric can take its
+		// name.
 		name = "raft.fsm.apply"
 	}
 	return s.to.find(k, name, labels...)

@@ -326,9 +326,11 @@ func (ws *watchStream) send(response *pb.WatchResponse) error {
 }
 
 // sendProgress sends the progress notifications that are due, but only once all events up to the
-// current revision have been sent. A client that reconnects resumes after the reported revision. A
-// watch with a later start revision therefore gets no notification, because it would resume too
-// early.
+// current revision have been sent.
+//
+// A notification reports the current revision, and a client that reconnects resumes its watch right
+// after that revision. A watch that starts at a future revision gets no notification. Otherwise its
+// client could resume before the start revision, and receive events that it did not ask for.
 func (ws *watchStream) sendProgress() error {
 	if !ws.caughtUp() || (ws.progressRequests == 0 && !ws.progressDue) {
 		return nil

@@ -46,11 +46,12 @@ func validate(q *consumer.Request) error {
 	return nil
 }
 
-// Consumers asks a server of the datacenter in o to list the clients of a service or, if q.Wait is
-// set, to wait until they have its current instances.
+// Consumers asks a server of the datacenter in o to list the clients of a service. If q.Wait is
+// set, the server first waits until those clients have the service's current instances.
 //
-// If that server fails during a wait, Consumers starts the wait again at another server, with the
-// time that is left. It retries a list only once, and only if the connection breaks.
+// If the server fails while it waits, Consumers repeats the request at another server, with the
+// time that is left. A request without q.Wait is repeated only once, and only if the connection
+// breaks.
 func (s *Surveyor) Consumers(ctx context.Context, o mvcc.ReadOptions, q consumer.Request) (*consumer.Result, error) {
 	if err := validate(&q); err != nil {
 		return nil, err
@@ -122,8 +123,9 @@ func (s *Surveyor) router() route.Router {
 	return r
 }
 
-// Answer handles the RPC [method.Consumers] on a server. It authorizes the caller, runs the list or
-// the wait while sending heartbeats, and sends the result filtered by the caller's ACLs.
+// Answer handles the RPC [method.Consumers] on a server. It authorizes the caller, and then lists
+// the service's consumers or waits for them, sending heartbeats meanwhile. Finally it sends the
+// result, filtered by the caller's ACLs.
 func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var q consumer.Request
 	if err := json.Unmarshal(body, &q); err != nil {
@@ -149,7 +151,7 @@ func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte,
 	if err != nil {
 		return err
 	}
-	caller, err = s.authorize(ctx, r.Token, &q) // the permissions may have changed during a wait
+	caller, err = s.authorize(ctx, r.Token, &q) // permissions may have changed meanwhile
 	if err != nil {
 		return err
 	}
@@ -160,9 +162,9 @@ func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte,
 	return json.NewEncoder(&peer.Writer{Send: send}).Encode(result)
 }
 
-// authorize resolves the token, and requires the permission that a drain would need: service:write
-// on the service or, for a wait that selects a node, node:write on that node. Both results are nil
-// if ACLs are disabled.
+// authorize resolves the token, and requires the permission that a drain would need, which is
+// service:write on the service. If the request selects a node and sets q.Wait, node:write on that
+// node is enough. Both results are nil if ACLs are disabled.
 func (s *Surveyor) authorize(ctx context.Context, token string, q *consumer.Request) (*acl.Asker, error) {
 	if s.Access == nil {
 		return nil, nil
@@ -215,8 +217,9 @@ func checkService(caller *acl.Asker, service string) error {
 	return caller.Check(acl.Service, service, acl.Write)
 }
 
-// withHeartbeats calls run, and sends an empty reply every heartbeatInterval until run returns. If
-// sending fails because the client has disconnected, it cancels run's context.
+// withHeartbeats calls the given function, and sends an empty reply every heartbeatInterval until
+// the function returns. If sending fails because the client has disconnected, it cancels the
+// function's context.
 func withHeartbeats(ctx context.Context, send func(rpc.Reply) error, run func(context.Context) (*consumer.Result, error)) (*consumer.Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	stopped := make(chan struct{})

@@ -8,8 +8,8 @@ import (
 // gap records that the table is missing lookups of some services, because their rows were evicted
 // or did not fit.
 type gap struct {
-	// until is the time of the latest missing lookup. open counts the missing blocking queries and
-	// streams that are still running.
+	// until is the time of the latest lookup that the table lacks. The field open counts the
+	// blocking queries and streams that have no row and are still running.
 	until time.Duration
 	open  int
 }
@@ -18,8 +18,8 @@ func (g *gap) extend(until time.Duration) { g.until = max(g.until, until) }
 
 func (t *Table) gapOf(service uint64) *gap { return &t.gaps[service%serviceBuckets] }
 
-// reach returns how far back in time the table has recorded all lookups of a service. A missing
-// watch of the whole catalog counts as a missing lookup of every service.
+// reach returns for how long the table has recorded all lookups of a service without a gap. If the
+// table lacks a watch of the whole catalog, that counts as a gap for every service.
 func (t *Table) reach(service uint64, now time.Duration) time.Duration {
 	own, all := t.gapOf(service), t.gapOf(t.catalog)
 	if own.open+all.open > 0 {
@@ -48,7 +48,7 @@ func (t *Table) makeRoom(r *row) bool {
 	return !addressFull() && !tableFull()
 }
 
-// evict drops the least recently used 1/evictShare of the rows for which selects returns true. It
+// evict drops the least recently used 1/evictShare of the rows that match the given predicate. It
 // never drops a row with a running blocking query or stream.
 func (t *Table) evict(now time.Duration, selects func(*row) bool) {
 	selected := 0
@@ -84,9 +84,9 @@ func (t *Table) evict(now time.Duration, selects func(*row) bool) {
 	t.rows.remove(dropped)
 }
 
-// forget updates the table's counters for a row that is being evicted. It also records a gap, so
-// that the service's records count as complete only from the time when the row's client was last
-// active or could last use a cached response.
+// forget updates the table's counters for a row that is being evicted. It also marks the service's
+// records as incomplete up to the later of two times: when the row's client was last active, and
+// when that client's cached response expires.
 func (t *Table) forget(r *row, now time.Duration) {
 	t.gapOf(r.service).extend(max(now-t.silence(r, now), r.last+r.ttl, r.cachedUntil))
 	t.perAddress[r.bucket]--

@@ -8,8 +8,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// exceptions returns the kinds of clients in r that may still use an old instance list even if the
-// wait is confirmed. It appends the kinds in bridged, which come from [bridgedClients].
+// exceptions returns the kinds of clients in r that may still use an old instance list even if
+// r.Confirmed is set. It appends its second argument, which comes from [bridgedClients].
 func exceptions(r *consumer.Result, bridged []consumer.Exception) (found []consumer.Exception) {
 	for _, kind := range []consumer.Exception{consumer.ExceptIgnoresHealth, consumer.ExceptDenied, consumer.ExceptDisconnected} {
 		if slices.ContainsFunc(r.Consumers, func(c consumer.Consumer) bool { return c.State == consumer.State(kind) }) {
@@ -22,9 +22,9 @@ func exceptions(r *consumer.Result, bridged []consumer.Exception) (found []consu
 	return append(found, bridged...)
 }
 
-// bridgedClients returns the kinds of clients that may still find an unavailable instance that q
-// selects, because they read its bridge's source (ZooKeeper, etcd or Kubernetes) instead of the
-// catalog.
+// bridgedClients returns the kinds of clients that may still find an instance that q selects,
+// although the instance is unavailable in the catalog. A bridge copies such an instance from
+// ZooKeeper, etcd or Kubernetes, and those clients read that source directly.
 func bridgedClients(bridges bridge.Table, q *consumer.Request, entries []health.Entry) (found []consumer.Exception) {
 	for i := range entries {
 		e := &entries[i]

@@ -35,9 +35,9 @@ type question struct {
 	// escaped characters cannot inflate the message.
 	Service []byte
 	Target  target
-	// Wake is set during a wait, and asks the agent to wake the blocking queries that have an
-	// outdated list. Notes asks a server to also report which agents read the service; see
-	// [Readers].
+	// Wake asks the agent to end the blocking queries whose clients have an outdated instance list.
+	// It is set if the server waits for the consumers. Notes asks a server to also report which
+	// agents read the service; see [Readers].
 	Wake, Notes bool
 	// Recheck, if it is set, asks for fresh results of health checks instead of consumers.
 	Recheck *recheck `json:",omitempty"`
@@ -96,8 +96,8 @@ type Config struct {
 type Surveyor struct {
 	Config
 	pace *rate.Limiter
-	// surveys counts the lists and waits that this server is running. rows counts the consumers
-	// that they hold in memory.
+	// surveys counts the requests for consumers that this server is handling. rows counts the
+	// consumers that those requests keep in memory.
 	surveys, rows atomic.Int64
 
 	mu     sync.Mutex
@@ -159,8 +159,8 @@ func (s *Surveyor) respond(ctx context.Context, payload []byte) {
 		return
 	}
 	// Send the report through the server that this agent already uses, which saves a new
-	// connection. A server of an earlier release rejects the report, so fall back to calling the
-	// collecting server directly.
+	// connection. If that server rejects the report, as earlier releases do, call the server that
+	// asked for the report directly.
 	servers, request := s.Router.Servers, method.ConsumerReport.Request(body)
 	_, err := servers.Ask(ctx, rpc.QueryRequest{From: s.Members.ID, Options: mvcc.ReadOptions{Mode: mvcc.Stale}, Short: true, Query: request})
 	if mvcc.CodeOf(err) == mvcc.Invalid {
@@ -194,15 +194,15 @@ func (s *Surveyor) AnswerReport(ctx context.Context, _ *rpc.QueryRequest, body [
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout/2)
 	defer cancel()
 	if err := s.deliver(ctx, body); err != nil {
-		// Return the code Invalid, so that the client agent does not treat this server as faulty
-		// when only the collecting server is unreachable.
+		// Only the server that asked for the report is unreachable. Return the code Invalid, so
+		// that the client agent does not treat this relaying server as faulty.
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot deliver the report: " + err.Error()}
 	}
 	return send(rpc.Reply{})
 }
 
-// deliver adds an encoded report to the round that is waiting for it. If another server runs that
-// round, deliver forwards the report there.
+// deliver passes an encoded report to the call of [Surveyor.ask] that is waiting for it. If another
+// server has asked for the report, deliver forwards the report to that server.
 func (s *Surveyor) deliver(ctx context.Context, body []byte) error {
 	if len(body) > maxReportBytes {
 		return fmt.Errorf("it has %d bytes; the limit is %d", len(body), maxReportBytes)
@@ -233,8 +233,8 @@ func (s *Surveyor) receive(r *report) {
 // ask sends q to the members, and waits up to replyTimeout for their reports. Sending is rate
 // limited, and stops if ctx is done. The result is the number of members that were asked.
 //
-// ask calls accept for each report that arrives in time. The calls never overlap, and none happens
-// after ask has returned.
+// The callback is called for each report that arrives in time. Its calls never overlap, and none
+// happens after this method has returned.
 func (s *Surveyor) ask(ctx context.Context, q question, members []gossip.Member, accept func(*report)) (asked int) {
 	q.Server, q.Nonce = s.Members.ID, rand.Text()
 	open := &round{missing: make(map[string]bool, len(members)), complete: make(chan struct{}), accept: accept}

@@ -14,11 +14,11 @@ const (
 	labelOverhead = 96
 	// maxProgramBytes is the length at which the name of a client program is truncated.
 	maxProgramBytes = 64
-	// evictShare sets the size of an eviction, which drops 1/evictShare of the rows at once. An
-	// eviction scans the table, so large batches make that cost rare.
+	// evictShare sets the size of an eviction, which drops 1/evictShare of the rows at once. Each
+	// eviction scans the whole table, and large batches keep those scans rare.
 	//
-	// evictPause is how long evictions are suspended after a scan has found too few rows without a
-	// running request.
+	// evictPause is how long evictions are suspended after a scan has found too few rows that can
+	// be evicted. Rows with a running request cannot be evicted.
 	evictShare = 8
 	evictPause = time.Second
 	// addressBuckets is the number of counters for the rows per address, and serviceBuckets the
@@ -29,8 +29,9 @@ const (
 	// watchGap is the longest pause after which a client's next blocking query still counts as part
 	// of the same watch. It is also the longest pause between two polls that count as one series.
 	watchGap = 5 * time.Second
-	// wakeAfter is how long a blocking query with an outdated index may run before a wait forces it
-	// to return. A query whose result has really changed returns sooner than that by itself.
+	// wakeAfter applies while a server waits for a service's consumers. It is how long a blocking
+	// query with an outdated index may run before the agent forces it to return. A query whose
+	// result has really changed returns sooner than that by itself.
 	wakeAfter = 500 * time.Millisecond
 	// reconnectTime is the longest time that a gRPC client takes to reconnect. Its connection and
 	// its stream each back off for up to two minutes, plus 20% of jitter.
@@ -45,8 +46,9 @@ const (
 
 // Limits of the [Readers] in which a server notes which agents read each service.
 const (
-	// maxReaders is the maximum number of agents, and maxNotesPerReader the maximum number of
-	// services for one agent. maxNotes limits the total number of notes, which take 12 bytes each.
+	// maxReaders is the maximum number of agents that a server tracks, and maxNotesPerReader the
+	// maximum number of services for one agent. maxNotes limits the total number of pairs of agent
+	// and service, which take 12 bytes each.
 	maxReaders        = 32768
 	maxNotesPerReader = 1024
 	maxNotes          = 1 << 20
@@ -56,7 +58,8 @@ const (
 	sweepInterval = 10 * time.Minute
 )
 
-// Limits of surveys, which are the lists and waits that a server runs.
+// Limits of surveys. A survey is a server's handling of one request to list the consumers of a
+// service, or to wait for them.
 const (
 	// maxServiceBytes bounds the name of a service, which must fit into a gossip message.
 	maxServiceBytes = 256
@@ -67,7 +70,7 @@ const (
 	maxSelectorBytes = 4096
 	// maxDuration is the maximum for the wait, idle and grace parameters of a request.
 	maxDuration = time.Hour
-	// maxSurveys is the number of lists and waits that a server runs at once.
+	// maxSurveys is the number of requests for consumers that a server handles at once.
 	maxSurveys = 256
 	// asksPerSecond and askBurst are the rate limit for the gossip messages that a server sends for
 	// all its surveys together.
@@ -83,16 +86,18 @@ const (
 	maxReportRows  = 1000
 	maxReportBytes = 4 << 20
 	// maxResultRows is the maximum number of consumers in one result. maxCollectedRows is the
-	// maximum for all of a server's surveys together; each consumer takes up to 300 bytes. Even
-	// beyond these limits, a survey keeps one consumer with an outdated list from each agent.
+	// maximum for all requests that a server is handling; each consumer takes up to 300 bytes. Even
+	// beyond these limits, the server keeps one outdated consumer from each agent that reports any,
+	// so that it cannot confirm by mistake that all are up to date.
 	maxResultRows    = 32768
 	maxCollectedRows = 2 * maxResultRows
 	// maxNamed limits the lists in a result: the available instances, and the agents whose clients
 	// are unknown.
 	maxNamed = 1000
 
-	// roundInterval is the pause between two rounds of requests in a wait. notesInterval is the
-	// minimum time before a survey asks the servers again which agents read the service.
+	// roundInterval is the pause before a server that waits for consumers asks the agents again.
+	// notesInterval is the minimum time before it asks the other servers again which agents read
+	// the service.
 	roundInterval = 200 * time.Millisecond
 	notesInterval = time.Second
 	// replyTimeout is how long a server waits for reports after it has sent the last request of a
@@ -102,17 +107,19 @@ const (
 	// recheckTimeout is how long a server waits for the agents' fresh check results. It is below
 	// one second, after which the calling agent would try another server.
 	recheckTimeout = 750 * time.Millisecond
-	// listRounds is how many times a list asks an agent that does not respond. passTimeout limits
-	// the duration of a list. A wait with a shorter deadline may also take this long to ask all
-	// agents once.
+	// listRounds is how many times a server asks an unresponsive agent when it only lists the
+	// consumers. passTimeout limits the duration of such a request. A request that waits for the
+	// consumers may also take this long to ask all agents once, even if its own deadline is
+	// shorter.
 	listRounds  = 3
 	passTimeout = 30 * time.Second
-	// viewTimeout is how long a survey waits for a leader each time that it reads the service's
-	// instances.
+	// viewTimeout is how long a server waits for a leader each time that it reads the instances of
+	// the service whose consumers it collects.
 	viewTimeout = 2 * time.Second
-	// A server sends a heartbeat every heartbeatInterval while it runs a survey. The calling agent
-	// starts the wait again if it gets no heartbeat for heartbeatTimeout. After an error, it pauses
-	// for retryPause first.
+	// While a server collects the consumers of a service, it sends the calling agent a heartbeat
+	// every heartbeatInterval. If no heartbeat arrives for heartbeatTimeout, that agent treats the
+	// request as failed. It pauses for retryPause before it repeats a failed request that waits for
+	// consumers.
 	heartbeatInterval = time.Second
 	heartbeatTimeout  = 5 * time.Second
 	retryPause        = 500 * time.Millisecond

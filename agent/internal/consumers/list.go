@@ -22,8 +22,8 @@ type listing struct {
 	Cached time.Duration
 	// TTL is the longest time for which any of the clients may cache a response.
 	TTL time.Duration `json:",omitempty"`
-	// SinceStart is set if the agent has dropped no record of this service. Reach then equals the
-	// agent's uptime.
+	// SinceStart is set if the agent has dropped no record of this service since it started. The
+	// field Reach then equals the agent's uptime.
 	SinceStart bool `json:",omitempty"`
 	// XDSUptime is the agent's uptime if it serves xDS and started less than reconnectTime ago, so
 	// that xDS clients from before its restart may still be reconnecting. Otherwise it is zero.
@@ -46,11 +46,12 @@ func (l *listing) truncate(n int) {
 	}
 }
 
-// list returns the consumers of a service, each with its state relative to want.
+// list returns the consumers of a service, and says for each whether it has the required version of
+// the instance list.
 //
-// If wake is set, list also makes the blocking queries and streams with an outdated index return. A
-// blocking query does not return while its result stays the same, so its client could otherwise
-// never acknowledge the new index.
+// If the parameter wake is true, the method also makes the blocking queries and streams with an
+// outdated index return. A blocking query does not return while its result stays the same, so its
+// client could otherwise never acknowledge the new index.
 func (t *Table) list(service string, want target, wake bool) listing {
 	clients, out := t.observe(t.hashService(service), want, wake)
 	out.Consumers = slices.SortedFunc(maps.Values(clients), compareConsumers)
@@ -86,8 +87,8 @@ func (t *Table) observe(service uint64, want target, wake bool) (map[uint64]cons
 	return clients, out
 }
 
-// stateOf returns whether the client query that r records has the list in want, is behind, or no
-// longer matters.
+// stateOf returns the state of the client query that r records: whether the client has the required
+// version of the instance list, has an older version, or no longer uses the service.
 func (t *Table) stateOf(r *row, want target, wake bool, now time.Duration) (state consumer.State) {
 	if r.isOpen() {
 		state = r.watch.stateOf(want, wake, now)
@@ -109,12 +110,13 @@ func (t *Table) stateOf(r *row, want target, wake bool, now time.Duration) (stat
 	return state
 }
 
-// pollCached returns how much longer a polling HTTP client may use a list that is older than want.
-// The result is not positive if that time has passed.
+// pollCached returns how much longer a polling HTTP client may use an instance list that is older
+// than the required version. The result is not positive if that time has passed.
 //
-// One row can stand for several caches in the client, and an HTTP response has no TTL. Each
-// outdated poll is therefore assumed to be in use for want.Idle. A client that watches all checks
-// is exempt, because it polls again after every change.
+// A client can have several caches that poll separately, so one up-to-date poll does not show that
+// all of them are up to date. An HTTP response has no TTL, so each outdated response is assumed to
+// be in use for want.Idle. A client that watches all checks is exempt, because it polls again after
+// every change.
 func (t *Table) pollCached(r *row, want target, now time.Duration) time.Duration {
 	last := r.polledEarlier
 	if !want.isMetBy(r.has) {
@@ -141,9 +143,9 @@ func (r *row) describe(now time.Duration) consumer.Consumer {
 	return c
 }
 
-// stateOf returns the state of a watch that has running requests. The watch is current only if all
-// of those requests are. If wake is set, stateOf also wakes the requests that have been behind for
-// wakeAfter.
+// stateOf returns the state of a watch that has running requests. The watch is up to date only if
+// all of those requests are. If the parameter wake is true, stateOf also wakes the outdated
+// requests that have been blocked for wakeAfter.
 func (w *watch) stateOf(want target, wake bool, now time.Duration) consumer.State {
 	state := consumer.Current
 	for _, q := range w.open {

@@ -20,9 +20,9 @@ import (
 // real node has this ID.
 const otherDatacenters = "(remote)"
 
-// Readers records on a server which agents read each service, so that a wait needs to ask only
-// those agents for their consumers. Each record is called a note. The notes may include agents that
-// do not read the service, but must never omit one that does.
+// Readers records on a server which agents read each service. A server that waits for the service's
+// consumers then needs to ask only those agents. Each record is called a note. The notes may
+// include agents that do not read the service, but must never omit an agent that does.
 type Readers struct {
 	began time.Time
 	seed  maphash.Seed
@@ -38,8 +38,8 @@ type Readers struct {
 type reader struct {
 	// services is sorted by hash.
 	services []note
-	// all records the agent's reads that can concern any service, and those for which services had
-	// no room.
+	// all records the agent's reads that can concern any service. It also records the reads for
+	// which the list above had no room.
 	all note
 }
 
@@ -90,9 +90,9 @@ func (o observed) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 	}), r, send)
 }
 
-// servicesOf calls each for every service whose instances the query q may provide to clients. An
-// empty name means that the query can concern any service. blocks says whether it is a blocking
-// query.
+// servicesOf calls the given function for every service whose instances the query q may provide to
+// clients. An empty name means that the query can concern any service. The boolean parameter says
+// whether q is a blocking query.
 func servicesOf(q any, blocks bool, each func(service string)) {
 	switch q := q.(type) {
 	case *health.ServiceQuery:
@@ -130,8 +130,8 @@ func (r *reader) find(hash uint32) (int, bool) {
 	return slices.BinarySearchFunc(r.services, hash, func(n note, hash uint32) int { return cmp.Compare(n.service, hash) })
 }
 
-// note records that an agent's read of a service begins or, if begins is false, ends. An empty
-// service means any service.
+// note records the start of an agent's read of a service if the last argument is true, and
+// otherwise the read's end. An empty service name means any service.
 func (all *Readers) note(agent, service string, begins bool) {
 	hash, now := all.hash(service), time.Since(all.began)
 	all.mu.Lock()
@@ -141,9 +141,10 @@ func (all *Readers) note(agent, service string, begins bool) {
 		all.place(agent, service != "", hash).open++
 		return
 	}
-	// Find the note that counted this read, from the most specific to the least. A read that was
-	// counted in a fallback note for lack of room can end after another read has created the
-	// specific note. The fallback's count then stays too high until both reads have ended.
+	// Decrement the most specific counter that has a running read: that of the service, of the
+	// agent, or of all unnamed agents. This may not be the counter that the read incremented, if
+	// the service's own counter was created later. The more general counter then stays too high
+	// until the other read has ended too, which is harmless.
 	n := &all.unnamed
 	if r := all.byAgent[agent]; r != nil {
 		if i, ok := r.find(hash); ok && service != "" && r.services[i].open > 0 {
@@ -156,9 +157,10 @@ func (all *Readers) note(agent, service string, begins bool) {
 	n.last = uint32(now/time.Second) + 1
 }
 
-// place returns the note in which a new read is counted. That is the note for the agent and service
-// if the limits allow it, or else the agent's note for all services, or else the note for unnamed
-// agents. The caller must hold all.mu.
+// place returns the record in which a new read is counted. Normally that is the record for the
+// agent and service. If the limits leave no room for that record, it is the agent's record for all
+// services. If there is no room for the agent either, it is all.unnamed. The caller must hold
+// all.mu.
 func (all *Readers) place(agent string, named bool, hash uint32) *note {
 	r := all.byAgent[agent]
 	if r == nil {

@@ -87,7 +87,8 @@ func (s *Surveyor) AnswerRecheck(ctx context.Context, r *rpc.QueryRequest, body 
 	if coversNode && !caller.DecideBelow(acl.Service, "", acl.Read).Allowed {
 		hideUnsynced(found.Checks, func(id string) bool { return view.Health.Check(q.Target.Node, id) != nil })
 	}
-	// Do this on the server, because a client agent of release 0.8 passes the results on unchanged.
+	// Separate the warnings here on the server, because a client agent of release 0.8 passes the
+	// results on unchanged.
 	found.SeparateWarnings()
 	body, _ = json.Marshal(found) // these types always encode
 	return send(rpc.Reply{Body: body})
@@ -136,8 +137,8 @@ func hideUnsynced(findings map[string]check.Finding, inCatalog func(id string) b
 	}
 }
 
-// collectFindings asks the agents that run the target's checks for fresh results, and stores those
-// in into. It returns the value for [check.Findings.Agent], which says whether the agents
+// collectFindings asks the agents that run the target's checks for fresh results, and adds those to
+// the given map. It returns the value for [check.Findings.Agent], which says whether the agents
 // responded.
 func (s *Surveyor) collectFindings(ctx context.Context, v *state.View, q *recheckRequest, into map[string]check.Finding) string {
 	t := q.Target
@@ -175,9 +176,9 @@ func (s *Surveyor) collectFindings(ctx context.Context, v *state.View, q *rechec
 	return outcome
 }
 
-// mergeFindings adds the check results in r to into, and returns the updated value for
-// [check.Findings.Agent]. While a shared check moves between two servers, both report it, and it
-// counts as passed only if both agree.
+// mergeFindings adds the check results in r to the given map, and returns the updated value for
+// [check.Findings.Agent]. While a shared check moves between two servers, both servers report it.
+// The check then counts as passed only if both say so.
 func mergeFindings(into map[string]check.Finding, outcome string, r *report) string {
 	for id, found := range r.Findings {
 		if into[id] == "" || into[id] == check.Passed || (into[id] == check.Warned && found != check.Passed) {

@@ -67,9 +67,9 @@ func omitConsumers(r *consumer.Result) {
 	}
 }
 
-// anonymize reduces a result for a caller who may not read the service. It keeps only the outcome
-// of the wait, and whether any instance is registered or available. name replaces the service's
-// real name.
+// anonymize reduces a result for a caller who may not read the service. It keeps only whether the
+// consumers are confirmed to be up to date, and whether any instance is registered or available.
+// The given name replaces the service's real name.
 func anonymize(r *consumer.Result, name string) {
 	omitConsumers(r)
 	r.Service, r.Selected, r.Available = name, min(r.Selected, 1), make([]consumer.Instance, min(len(r.Available), 1))

@@ -17,7 +17,7 @@ type target struct {
 	EmptySuffices bool
 	// InCatalog is set if an instance that clients should not use is still registered.
 	InCatalog bool `json:",omitempty"`
-	// Idle is how long a client must have made no request before a wait ignores it.
+	// Idle is how long a client must have made no request before the server stops waiting for it.
 	Idle time.Duration
 }
 
@@ -30,7 +30,7 @@ func (t target) isMetBy(v consumer.Version) bool {
 
 // observation is what an agent knows about one query of a client.
 type observation struct {
-	// has is the version of the instance list that the client has. empty is set if that list has no
+	// has is the version of the client's instance list. The field empty is true if that list has no
 	// instances.
 	has   consumer.Version
 	empty bool

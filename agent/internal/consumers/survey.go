@@ -21,7 +21,8 @@ type survey struct {
 	request  consumer.Request
 	deadline time.Time
 	// denial is the error to return if the selected node has never had the service. It is set only
-	// for a caller who is authorized by node:write, which covers just that node's services.
+	// for a caller who has node:write but lacks service:write. Such a caller may ask only about the
+	// services of that node.
 	denial error
 	// service is the last known state of the service. readErr is the error of the latest attempt to
 	// read that state, or nil.
@@ -74,19 +75,19 @@ func describe(q *consumer.Request, entries []health.Entry, v consumer.Version) s
 	return out
 }
 
-// supersedes reports whether the survey must start over with s as its new target, discarding the
-// reports about the earlier state. That is the case if the last selected instance has just become
-// unavailable, or if the cluster was replaced or recovered.
+// supersedes reports whether s, the service's new state, requires the server to discard the agents'
+// reports about the earlier state and start over. That is the case if the last selected instance
+// has just become unavailable, or if the cluster was replaced or recovered.
 //
-// All other changes keep the earlier target. Otherwise a wait for a service that changes often
-// could never be confirmed.
+// After any other change, clients still need only the earlier version. Otherwise the server could
+// wait forever for the clients of a service that changes often.
 func (s *service) supersedes(earlier *service) bool {
 	return (len(earlier.available) > 0 && len(s.available) == 0) ||
 		s.target.Cluster != earlier.target.Cluster || s.target.Recovery != earlier.target.Recovery
 }
 
-// run performs the list or the wait, and returns its result. It returns an error if its first read
-// of the service fails, if the caller is denied, or if ctx is done.
+// run lists the service's consumers or waits for them, and returns the result. It returns an error
+// if its first read of the service fails, if the caller is denied, or if ctx is done.
 func (s *survey) run(ctx context.Context) (*consumer.Result, error) {
 	defer func() { s.rows.Add(-int64(s.rowCount)) }()
 	if s.refresh(ctx); s.readErr != nil {
@@ -128,8 +129,8 @@ func (s *survey) confirms() bool {
 }
 
 // refresh reads the current instances of the service, which requires a leader, and stores any error
-// in s.readErr. If the new state supersedes the target, it discards all reports that the survey has
-// collected.
+// in s.readErr. If clients now need a newer version (see [service.supersedes]), it discards all
+// reports that it has collected from agents.
 func (s *survey) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
 	defer cancel()
@@ -161,9 +162,9 @@ func (s *survey) refresh(ctx context.Context) {
 	}
 }
 
-// hasExisted reports whether q selects an instance that is drained or was recently removed. If it
-// selects nothing that has existed, the request may have a typing error. Confirming the wait would
-// then let the caller stop an instance that is still in use.
+// hasExisted reports whether q selects an instance that is drained or was recently removed. If q
+// selects no instance that has ever existed, it may contain a typing error. Reporting success would
+// then let the caller stop the intended instance while it is still in use.
 func hasExisted(v *state.View, q *consumer.Request) bool {
 	drains, _ := v.Health.Drains(v.Catalog, nil)
 	if slices.ContainsFunc(drains, func(s health.DrainStatus) bool {
@@ -181,9 +182,9 @@ func selects(q *consumer.Request, node, id string) bool {
 	return (q.ID == "" || q.ID == id) && (q.Node == "" || catalog.SameName(q.Node, node))
 }
 
-// pass asks all members from which a first or a newer report is needed. The servers' reports can
-// name further agents that read the service, so pass continues until each of those has been asked
-// too, or the time is up.
+// pass requests a report from each member from which a first or a newer report is needed. The
+// servers' reports can name further agents that read the service. The method continues until each
+// of those agents has been asked too, or the time is up.
 func (s *survey) pass(ctx context.Context) {
 	end := s.evidence.began.Add(passTimeout)
 	if last := s.deadline.Add(2 * replyTimeout); last.After(end) {
@@ -210,7 +211,7 @@ func (s *survey) judge() {
 	s.verdict = s.evidence.judge()
 }
 
-// withServers returns a copy of members that includes exactly those servers that are alive and
+// withServers returns the client agents in the given list, plus all servers that are alive and
 // whose release records consumers.
 func (s *survey) withServers(members []gossip.Member) []gossip.Member {
 	members = slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return m.IsServer() })

@@ -66,11 +66,12 @@ type row struct {
 
 	client, service uint64
 	address         [16]byte
-	// cachedUntil is when the client's cached responses with versions before has expire.
+	// cachedUntil is when the client's cached responses expire that are older than its latest
+	// version, r.has.
 	cachedUntil time.Duration
 	label       *label // nil for DNS clients
-	// polled is the time of the latest HTTP poll that returned instances with the version in has.
-	// polledEarlier is the time of the latest poll that returned an earlier version. Both are zero
+	// polled is the time of the latest HTTP poll that returned instances with the version r.has.
+	// polledEarlier is the time of the latest poll that returned an earlier version. Each is zero
 	// if there was no such poll.
 	polled, polledEarlier time.Duration
 }
@@ -83,8 +84,9 @@ type label struct {
 	program, accessor string
 	// denied is when the client's token was last found invalid, or zero.
 	denied time.Duration
-	// notifiedAt is when a wait first noticed that the client's watch of all checks had been sent
-	// the Raft index notifiedIndex. From that time, the client has known of the change.
+	// These fields apply to a client that watches all checks. notifiedAt is when the agent first
+	// noticed that this watch had been sent the Raft index notifiedIndex. The client has known of
+	// the change at that index since then.
 	notifiedAt    time.Duration
 	notifiedIndex uint64
 }
@@ -168,8 +170,8 @@ func (t *Table) Served(l consumer.Lookup, v consumer.Version, empty bool, ttl ti
 	}
 }
 
-// receive records that the client now has the version v. If that is a change, the latest poll
-// becomes a poll of an earlier version.
+// receive records that the client now has the version v. If v differs from the client's previous
+// version, the time of the latest poll moves from r.polled to r.polledEarlier.
 func (r *row) receive(v consumer.Version) {
 	if r.has != v && r.polled > 0 {
 		r.polled, r.polledEarlier = 0, r.polled
@@ -177,10 +179,10 @@ func (r *row) receive(v consumer.Version) {
 	r.has = v
 }
 
-// create adds a row for a lookup. It returns nil if the table is full. If authorize is set and the
-// client's token is denied, it returns nil and sets denied.
+// create adds a row for a lookup, and returns nil if the table is full. If the parameter authorize
+// is true and the client's token is denied, it adds no row and reports the denial.
 //
-// The caller must hold t.mu. create releases the lock while it resolves the token.
+// The caller must hold t.mu. The method unlocks t.mu while it resolves the token.
 func (t *Table) create(k key, l *consumer.Lookup, authorize bool) (_ *row, denied bool) {
 	var text *label
 	if l.Channel != consumer.DNSAddresses && l.Channel != consumer.DNSServices {

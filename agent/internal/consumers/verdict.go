@@ -16,8 +16,8 @@ type evidence struct {
 	// waits is set if the survey waits for the consumers, and false if it only lists them.
 	waits  bool
 	target target
-	// began is when the survey set its current target. now is the time as of which the evidence is
-	// judged.
+	// began is when the server chose the version of the instance list that clients must have. The
+	// field now is the time as of which the reports are evaluated.
 	began, now time.Time
 	members    []gossip.Member
 	// agents holds the members that have been asked, by node ID.
@@ -25,8 +25,8 @@ type evidence struct {
 	// ttl is the longest DNS TTL that any agent has reported. It is also assumed for the agents
 	// that cannot be asked.
 	ttl time.Duration
-	// judged holds, by node ID, the time at which the survey first considered each member as one
-	// that may have consumers.
+	// judged holds, by node ID, the time at which the server first found that each member may have
+	// consumers.
 	judged map[string]time.Time
 }
 
@@ -41,14 +41,14 @@ type memberState struct {
 	cachesClear time.Time
 	// silent is set if the member did not respond to the latest request.
 	silent bool
-	// started is when the member's process started, if a report has revealed that. returned is the
-	// time of the member's first restart during the wait, or zero.
+	// started is when the member's process started, if a report has revealed that. returned is when
+	// the member first restarted while the server was waiting for consumers, or zero.
 	started, returned time.Time
 }
 
-// accept stores a member's new listing. When the first listing without an outdated client arrives,
-// accept fixes the time at which the clients' caches expire. Later listings cannot extend that
-// time, because all responses since then are at least as new as the target.
+// accept stores a member's new list of consumers. The first list without an outdated client
+// determines when the clients' caches count as expired. Later lists cannot postpone that time,
+// because all responses since then have had at least the required version.
 func (a *memberState) accept(l listing, now time.Time) {
 	switch {
 	case l.isBehind():
@@ -69,16 +69,16 @@ func (a *memberState) accept(l listing, now time.Time) {
 type verdict struct {
 	// ask lists the members from which a first or a newer report is needed.
 	ask []gossip.Member
-	// unasked is set if a member in ask has never been asked. silent is set if a member in ask did
-	// not respond to the latest request.
+	// unasked is set if a member in v.ask has never been asked. silent is set if a member in v.ask
+	// did not respond to the latest request.
 	unasked, silent bool
 	// needsNotes is set if asking the servers again which agents read the service could resolve an
-	// entry in unknown.
+	// entry in v.unknown.
 	needsNotes bool
 	behind     bool
 	unknown    []consumer.Unknown
-	// absent describes the clients that cannot be observed, such as those of an agent that has
-	// left, and for which the wait has given up.
+	// absent describes the clients that cannot be observed, and for which the server no longer
+	// waits. The clients of an agent that has left are an example.
 	absent []consumer.Unknown
 }
 
@@ -151,19 +151,21 @@ func (e *evidence) askServersFirst(members []gossip.Member, v *verdict) bool {
 	return v.unasked
 }
 
-// isRecent reports whether an event of the given age can still affect the result. For a wait, the
-// age must be below pollTime. A list includes events of any age.
+// isRecent reports whether an event of the given age can still affect the result. If the request
+// waits for consumers, the age must be below pollTime. If it only lists them, events of any age
+// count.
 func (e *evidence) isRecent(age time.Duration) bool { return !e.waits || age < e.pollTime() }
 
 // pollTime returns the time within which every active client looks the service up again: the idle
 // time plus the longest DNS TTL.
 func (e *evidence) pollTime() time.Duration { return e.target.Idle + e.ttl }
 
-// hasWaitedPollTime reports whether the wait has lasted for pollTime, after which waiting longer
-// cannot help the clients that cannot be observed.
+// hasWaitedPollTime reports whether the server has been waiting for consumers for at least
+// pollTime. Every active client has then had time to look the service up again, so the server stops
+// waiting for clients that it cannot observe.
 //
-// The time counts from the start of the wait instead of from each agent's departure or start. In a
-// large cluster, some agent has always just left or started, so the wait would otherwise never end.
+// The time counts from e.began instead of from each agent's departure or start. In a large cluster,
+// some agent has always just left or started, so the request would otherwise never succeed.
 func (e *evidence) hasWaitedPollTime() bool { return e.waits && e.now.Sub(e.began) >= e.pollTime() }
 
 func (e *evidence) justEnded(m *gossip.Member) bool { return e.now.Sub(m.Since) < e.target.Idle }
@@ -198,11 +200,12 @@ func (e *evidence) readers(members []gossip.Member) (ages map[string]time.Durati
 	return ages, complete
 }
 
-// usage summarizes whether a member reads the service, according to the servers' notes.
+// usage summarizes whether a member reads the service, according to the servers' [Readers].
 type usage struct {
-	// noted is set if the member has read the service, and recent if it has done so within
-	// pollTime. unsure is set if the servers' notes may be incomplete. For a list, unsure is always
-	// set, because an agent's own records can be older than any note.
+	// noted is set if the member has read the service, and the field recent if it has done so
+	// within pollTime. unsure is set if the servers may have missed a read. It is always set if the
+	// request only lists consumers, because an agent can remember clients for longer than the
+	// servers remember its reads.
 	noted, recent, unsure bool
 }
 
@@ -228,9 +231,10 @@ func (e *evidence) judgeMember(m *gossip.Member, u usage, v *verdict) {
 	}
 }
 
-// noteReturn records when an agent has come back from a restart during the wait. Its clients could
-// not poll while it was down, so their time to poll again counts from its return. An agent that is
-// new to the wait gets no such extension. a may be nil.
+// noteReturn records when an agent has come back from a restart while the server is waiting for
+// consumers. The agent's clients could not poll while it was down, so their time to poll again
+// counts from its return. An agent that started before the server first considered it gets no such
+// extension. The member's state may be nil.
 func (e *evidence) noteReturn(id string, a *memberState) {
 	if e.judged == nil {
 		e.judged = map[string]time.Time{}
@@ -248,8 +252,8 @@ func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
 	a := e.agents[m.ID]
 	mayHaveClients := u.noted || u.unsure || m.IsServer() || a != nil
 	hadClients := (u.noted && !m.IsServer()) || (a != nil && a.listing != nil && len(a.listing.Consumers) > 0)
-	// Measure how long the member had been gone when the wait began, and not how long it is gone
-	// now. Further waiting reveals nothing about its clients.
+	// Measure how long the member had been gone when the server began to wait, and not how long it
+	// has been gone now. The passing of time reveals nothing about the member's clients.
 	blocks := e.justEnded(m) || (hadClients && e.isRecent(e.began.Sub(m.Since)))
 	switch {
 	case !mayHaveClients:

@@ -19,14 +19,14 @@ type watch struct {
 	// any service. The latest series began at seriesBegan, and the previous series ended at
 	// seriesEnded.
 	polled, seriesBegan, seriesEnded time.Duration
-	// wokenFor is the highest target index for which a wait has woken this watch of the whole
-	// catalog. It prevents a second wake-up for the same index.
+	// wokenFor is the highest Raft index that the agent has tried to deliver by waking this watch
+	// of the whole catalog. It prevents a second wake-up for the same index.
 	wokenFor uint64
 }
 
 // request is a running blocking query or stream.
 type request struct {
-	// since is when the request began, or when a wait last woke it.
+	// since is when the request began, or when the agent last woke it to deliver a newer index.
 	since time.Duration
 	has   func() consumer.Version
 	wake  func()
@@ -70,9 +70,9 @@ func (r *row) acknowledged(index uint64) consumer.Version {
 	return consumer.Version{}
 }
 
-// Blocked records the start of a blocking query with the given index. A wait may call wake to make
-// the query return early. The caller must call done when the query ends, with the version of the
-// response and whether it was empty.
+// Blocked records the start of a blocking query with the given index. The table may call the
+// function wake to make the query return early. When the query ends, the caller must call the
+// returned function with the version of the response, and whether the response was empty.
 func (t *Table) Blocked(l consumer.Lookup, index uint64, wake func()) (done func(consumer.Version, bool)) {
 	k := t.keyOf(&l)
 	t.mu.Lock()
@@ -107,9 +107,9 @@ func (t *Table) Blocked(l consumer.Lookup, index uint64, wake func()) (done func
 	}
 }
 
-// Streaming records the start of a subscription. has returns the version that the client has
-// received, and a wait may call wake if that version is outdated. The caller must call done when
-// the subscription ends.
+// Streaming records the start of a subscription. The first callback returns the version that the
+// client has received. The table may call the second callback, wake, if that version is outdated.
+// The caller must call the returned function when the subscription ends.
 func (t *Table) Streaming(l consumer.Lookup, has func() consumer.Version, wake func()) (done func()) {
 	k := t.keyOf(&l)
 	t.mu.Lock()
@@ -140,7 +140,8 @@ func (t *Table) findOrCreate(k key, l *consumer.Lookup) (_ *row, denied bool) {
 }
 
 // openGap records that a running blocking query or stream has no row, because the table is full.
-// The caller must hold t.mu, and must call end without the lock when the request ends.
+// The caller must hold t.mu. When the request ends, the caller must call the returned function
+// without holding t.mu.
 func (t *Table) openGap(service uint64) (end func()) {
 	g := t.gapOf(service)
 	g.open++
@@ -180,10 +181,12 @@ func (t *Table) notePoll(client uint64, now time.Duration) {
 	w.polled = now
 }
 
-// skipped returns for how long a client that watches the whole catalog has been polling other
-// services, but not the service that it last polled at the time last. The pause before the latest
-// series of polls counts only after that series has ended, because the client may be just about to
-// poll this service.
+// skipped returns for how long a client has kept polling other services without polling one
+// particular service. The first argument is when the client last polled that service.
+//
+// The client watches the whole catalog, and polls its services in a burst after each change. The
+// pause before the latest burst counts only once that burst has ended, because the client may be
+// just about to poll the service.
 func (w *watch) skipped(last, now time.Duration) time.Duration {
 	if now-w.polled > watchGap {
 		return max(0, w.polled-last)
@@ -207,12 +210,15 @@ func (t *Table) silence(r *row, now time.Duration) time.Duration {
 }
 
 // ignored applies to a client that watches all checks. It returns for how long that client has
-// known of the target's change without repeating the query in r, or zero if it has not been told.
+// known of the required version without repeating the query in r. It returns zero if the client has
+// not been sent that version's index.
 //
 // An instance that becomes unavailable changes its checks. If the watch has not reported that
-// change, it must be filtered to other checks, so ignored wakes it once to deliver the new index.
-// It does not wake the watch for a removed instance: a watch can miss a removal, and its client
-// then still uses the instance.
+// change, the watch must be filtered to other checks, so this method wakes it once to deliver the
+// new index.
+//
+// The method does not wake the watch for a removed instance. A watch can miss a removal, and its
+// client then still uses the instance.
 func (t *Table) ignored(r *row, want target, now time.Duration) time.Duration {
 	all := t.runningCatalogWatch(r.client, now)
 	if all == nil || r.label == nil {

@@ -47,9 +47,10 @@ func (f *findings) checkRefusals(members []gossip.Member, refusals []Refusal) {
 	for _, r := range slices.CompactFunc(refusals, func(a, b Refusal) bool { return a.Address == b.Address }) {
 		joined := false
 		for _, m := range members {
-			// Find the rejected agent among the members. Many members can share a loopback address,
-			// so without a port, such an address matches only a member whose status changed after
-			// the rejection.
+			// Find the rejected agent among the members, by address and port, or by IP address
+			// alone if the rejection has no port. Many members can share a loopback IP address.
+			// Such an address therefore matches only a member whose status has changed since the
+			// rejection.
 			if m.AddrPort().String() == r.Address || (m.Addr.String() == r.Address && (!m.Addr.IsLoopback() || time.Since(m.Since) < r.Age)) {
 				joined, r.Member = joined || m.Status == gossip.Alive || (m.Status == gossip.Left && time.Since(m.Since) < r.Age) || (m.Status == gossip.Failed && r.Age-time.Since(m.Since) > failureDelay), cmp.Or(r.Member, m.Name)
 			}

@@ -20,15 +20,16 @@ import (
 // checks runs those checks of a shared node that are assigned to this server.
 type checks struct {
 	*Member
-	name    string
-	jobs    map[string]*job // by check ID; used only by the goroutine of follow
+	name string
+	// jobs is keyed by check ID. Only the goroutine that runs [checks.follow] uses it.
+	jobs    map[string]*job
 	outputs outputs
 	probes  coalesce.Batcher[probe, verdict]
 	tasks   sync.WaitGroup
 
 	resultsMu sync.Mutex
-	// dirty holds the jobs whose latest result may differ from the replicated state. due wakes
-	// storeResults when a job is added.
+	// dirty holds the jobs whose latest result may differ from the replicated state. Adding a job
+	// signals the channel c.due, which wakes storeResults.
 	dirty map[*job]bool
 	due   chan struct{}
 }
@@ -38,9 +39,9 @@ type job struct {
 	check  *shared.Check // the check's row when the job started
 	self   shared.Member // this server's member record when the job started
 	runner *check.Runner
-	// last is the check's latest result, or nil. causes counts how often the cause of the result
-	// has changed, and written is the value of causes that the replicated state is known to
-	// reflect. checks.resultsMu guards all three fields.
+	// last is the check's latest result, or nil. The field causes counts how often the reason in
+	// the check's output has changed. The field written is the value of that counter when the
+	// output was last stored in the replicated state. checks.resultsMu guards all three fields.
 	last            *shared.Result
 	causes, written int
 }
@@ -69,8 +70,9 @@ func (m *Member) runChecks(ctx context.Context, name string) {
 	c.tasks.Wait()
 }
 
-// follow starts and stops jobs as the replicated state changes, until ctx is done. It visits only
-// the checks that have changed, unless the node's members change, which can reassign any check.
+// follow starts and stops the execution of checks as the replicated state changes, until ctx is
+// done. Normally it visits only the checks that have changed. If the node's members change, it
+// visits all checks, because any of them may have been reassigned.
 func (c *checks) follow(ctx context.Context) {
 	// Wait until this server has caught up with the log. An older state could name targets that are
 	// no longer registered.
@@ -114,8 +116,8 @@ func (c *checks) update(v *state.View, id string) {
 	}
 }
 
-// options returns the options for running the check c. Each run waits for a free slot in the given
-// pool.
+// options returns the options for running the check c. Each execution of the check first waits
+// until the given concurrency limiter admits it.
 func (m *Member) options(c *shared.Check, in *slots) check.Options {
 	o := m.cfg.CheckOptions
 	o.Queue = func(ctx context.Context, do func(context.Context) bool) func() {
@@ -129,8 +131,9 @@ func (m *Member) options(c *shared.Check, in *slots) check.Options {
 	return o
 }
 
-// weightOf returns how much one run of a check adds to its service's load. Runs that are likely to
-// take long weigh more, so that they lose their slots first.
+// weightOf returns the weight of one execution of a check, which is used to share the concurrency
+// limit fairly among services. An execution that is likely to take long has a higher weight, so
+// that it is interrupted first if the limit is reached.
 func weightOf(c *shared.Check, row *health.Check) int {
 	switch {
 	case isSilent(c, row):

@@ -53,8 +53,8 @@ func (c *checks) confirm(ctx context.Context, j *job, o *check.Options, slow boo
 		case failures > 0 && failures == len(others):
 			return true
 		case !c.hasQuorum(ctx):
-			// Without a quorum, this server may be cut off itself, and its failed run says nothing
-			// about the target.
+			// Without a quorum, this server may itself be cut off from the network. Its failure to
+			// reach the target then says nothing about the target.
 			return false
 		case len(others) == 0 || time.Since(began) >= maxUndecided:
 			// No other member can confirm the failure. This server may have been cut off until just
@@ -73,8 +73,9 @@ func (c *checks) hasQuorum(ctx context.Context) bool {
 	return err == nil && ctx.Err() == nil
 }
 
-// askOthers asks the other members to run a check once. It returns the ID of the first member whose
-// run succeeds. If none does, it returns the number of members whose runs failed.
+// askOthers asks the other members to run a check once. It returns the ID of the first member for
+// which the check succeeds. If there is none, it returns the number of members for which the check
+// failed.
 func (c *checks) askOthers(ctx context.Context, row *shared.Check, others []shared.Member, slow bool) (taker string, failures int) {
 	type response struct {
 		from string
@@ -84,8 +85,8 @@ func (c *checks) askOthers(ctx context.Context, row *shared.Check, others []shar
 	for _, other := range others {
 		c.tasks.Go(func() {
 			p := probe{Node: c.name, CheckID: []byte(row.ID), Defined: row.Defined, to: other.ID, limit: probeLimit(row)}
-			// Batch only probes with similar expected durations, because the response to a batch
-			// waits for its slowest run.
+			// Batch only probes with similar expected durations, because the response to a batch is
+			// sent only after its slowest check has finished.
 			v, _ := c.probes.Do(fmt.Sprint(p.to, p.limit, slow), p, 1, len(p.CheckID))
 			responses <- response{other.ID, v}
 		})
@@ -105,9 +106,9 @@ func (c *checks) askOthers(ctx context.Context, row *shared.Check, others []shar
 	return "", failures
 }
 
-// probeLimit returns how long another member may take to run a check. It maps the check's timeout
-// to one of three values. Only probes with equal limits share a batch, so this bounds the number of
-// concurrent batches.
+// probeLimit returns how long another member may take to run a check. Only probes with equal limits
+// can share a batch. probeLimit therefore maps all timeouts to just three values, which keeps the
+// number of concurrent batches small.
 func probeLimit(c *shared.Check) time.Duration {
 	switch timeout := c.Definition.Timeout; {
 	case timeout > check.DefaultTimeout:
@@ -155,7 +156,7 @@ func (m *Member) AnswerProbes(ctx context.Context, _ *rpc.QueryRequest, body []b
 }
 
 // runProbe runs a check once on behalf of another member. It returns before that member's RPC times
-// out, even if the run is still waiting for a slot; the result is then undecided.
+// out. If the concurrency limit has kept the check from finishing by then, the result is undecided.
 func runProbe(ctx context.Context, c *shared.Check, o check.Options) verdict {
 	ctx, cancel := context.WithTimeout(ctx, probeLimit(c)+probeMargin/2)
 	defer cancel()

@@ -8,8 +8,8 @@ import (
 )
 
 // nomadPrefix is the prefix of the service and check IDs that Nomad registers. A Nomad client
-// removes every service with this prefix that it does not know, so several clients cannot share a
-// node.
+// removes from its node every service with this prefix that it does not know. Several Nomad clients
+// on one shared node would therefore remove each other's services.
 const nomadPrefix = "_nomad-"
 
 // validateService checks the restrictions that apply only on a shared node. reg must already have

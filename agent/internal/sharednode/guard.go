@@ -77,9 +77,9 @@ func (g *Guard) Permit(to check.Destination) error {
 // IPv4-mapped address to IPv4.
 func normalizeIP(ip netip.Addr) netip.Addr { return ip.WithZone("").Unmap() }
 
-// restricted reports whether ip is in one of networks, and is not explicitly allowed. Only an
-// allowed block that lies within that network counts, so a broad block such as 0.0.0.0/0 does not
-// lift the restriction.
+// restricted reports whether ip is in one of the given networks, and is not explicitly allowed. An
+// allowed block counts only if it lies within the restricted network, so a broad block such as
+// 0.0.0.0/0 does not lift the restriction.
 func restricted(ip netip.Addr, networks, allowed []netip.Prefix) bool {
 	return slices.ContainsFunc(networks, func(n netip.Prefix) bool {
 		return n.Contains(ip) && !slices.ContainsFunc(allowed, func(p netip.Prefix) bool { return p.Contains(ip) && p.Bits() >= n.Bits() })

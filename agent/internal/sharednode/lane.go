@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// lane is a fixed number of slots for concurrent runs of checks, with a queue of waiting runs. It
-// divides the slots fairly among services.
+// lane lets a fixed number of checks execute concurrently, and queues the rest. One execution of a
+// check is a [run], and each run occupies one of the lane's slots. The lane divides its slots
+// fairly among services.
 type lane struct {
 	size    int
 	running map[*run]*share
@@ -16,8 +17,8 @@ type lane struct {
 	shares  map[string]*share // by service, for services with runs in this lane
 	ranking ranking
 	turns   uint64 // logical clock for run.turn and share.delayed
-	// servedOldest is when [lane.next] last chose the longest-waiting run instead of following the
-	// ranking.
+	// servedOldest is when [lane.next] last started the check that had waited longest, instead of a
+	// check of the service with the lowest load.
 	servedOldest time.Time
 }
 
@@ -26,10 +27,10 @@ type share struct {
 	load    int       // total weight of the service's runs that have slots
 	waiting list.List // elements are *run, oldest first
 	rank    int       // index in lane.ranking while any run is waiting
-	// delayed is the value of lane.turns when a run of this service last released a slot after
-	// holding it for quickTime or longer. The service's waiting runs are ranked as if they had
-	// arrived at that time. Otherwise a backlog of checks with hung targets would go before the
-	// runs of other services.
+	// delayed is the value of the logical clock lane.turns when a slow check of this service last
+	// gave up its slot. Slow means that the check had the slot for at least quickTime. The
+	// service's waiting checks are ranked as if they had arrived at that time. Otherwise a backlog
+	// of checks with hung targets would go before the checks of other services.
 	delayed uint64
 }
 
@@ -48,8 +49,8 @@ func (l *lane) load(service string) int {
 	return 0
 }
 
-// update calls change with a service's share, and then restores the order of the ranking. It
-// creates and deletes shares as needed.
+// update calls the given function to modify a service's [share], and then restores the order of
+// l.ranking. It creates and deletes shares as needed.
 func (l *lane) update(service string, change func(*share)) {
 	s := l.shares[service]
 	if s == nil {
@@ -77,7 +78,7 @@ func (l *lane) occupy(r *run) {
 	l.update(r.service, func(s *share) { l.running[r], s.load = s, s.load+r.weight })
 }
 
-// remove takes a waiting run out of the queue, or frees the slot of a running one.
+// remove takes r out of the queue if r is waiting, and frees its slot if r is executing.
 func (l *lane) remove(r *run) {
 	l.update(r.service, func(s *share) {
 		if r.inLane != nil {
@@ -98,8 +99,8 @@ func (l *lane) remove(r *run) {
 	r.lane, r.inLane, r.inShare, r.retry = nil, nil, nil, nil
 }
 
-// next removes and returns the waiting run that gets the next slot. At least one run must be
-// waiting.
+// next chooses the waiting [run] that starts next, removes it from the queue, and returns it. The
+// queue must not be empty.
 func (l *lane) next() *run {
 	r := l.ranking[0].first()
 	if time.Since(l.servedOldest) >= oldestEvery {
@@ -109,11 +110,12 @@ func (l *lane) next() *run {
 	return r
 }
 
-// victimFor returns the running run that must be interrupted to give its slot to r, or nil if r
+// victimFor returns the executing check that must be interrupted to make room for r, or nil if r
 // itself must wait. The lane must be full.
 func (l *lane) victimFor(r *run) *run {
-	// Interrupt a run for its long timeout only if such runs fill more than half of the lane.
-	// Otherwise one service with short timeouts could keep them from ever finishing.
+	// Interrupt a check because of its long timeout only if such checks fill more than half of the
+	// lane. Otherwise one service with short timeouts could keep the long checks from ever
+	// finishing.
 	if longest, count := l.longRunning(r.timeout); count > l.size/2 {
 		return longest
 	}
@@ -123,9 +125,9 @@ func (l *lane) victimFor(r *run) *run {
 	return nil
 }
 
-// longRunning counts the runs that have held their slots for at least maxProbeTime, and whose
-// timeout is longer than both maxProbeTime and the given timeout. Of those runs, it also returns
-// the one with the longest timeout, preferring the newest.
+// longRunning counts the checks in the lane that have been executing for at least maxProbeTime. It
+// counts only checks whose timeout is longer than both maxProbeTime and the given timeout. It also
+// returns the counted check with the longest timeout, preferring the newest.
 func (l *lane) longRunning(timeout time.Duration) (longest *run, count int) {
 	now := time.Now()
 	for r := range l.running {
@@ -140,8 +142,8 @@ func (l *lane) longRunning(timeout time.Duration) (longest *run, count int) {
 	return longest, count
 }
 
-// heaviest returns the newest running run of the service with the highest load. The newest run is
-// the best one to interrupt, because older runs are closer to a result.
+// heaviest finds the service with the highest load, and returns its most recently started check.
+// That check is the best one to interrupt, because older checks are closer to a result.
 func (l *lane) heaviest() (found *run) {
 	most := 0
 	for r, s := range l.running {
@@ -152,8 +154,8 @@ func (l *lane) heaviest() (found *run) {
 	return found
 }
 
-// ranking is a min-heap of the shares that have waiting runs. Its first element is the service
-// whose load would be lowest after starting its next run.
+// ranking is a min-heap of the services that have checks waiting in a lane. Its first element is
+// the service whose load would be lowest after starting its next check.
 type ranking []*share
 
 func (h ranking) Len() int { return len(h) }

@@ -4,8 +4,8 @@ import "time"
 
 const (
 	// heartbeatInterval is the time between two heartbeats of a member. If a member sends no
-	// heartbeat for memberTTL, its checks move to the other members. If no member sends one for
-	// maxSilence, the leader pauses the node's TTL and removal timers.
+	// heartbeat for memberTTL, its checks move to the other members. If the leader gets no
+	// heartbeat from any member for maxSilence, it pauses the node's TTL and deregistration timers.
 	heartbeatInterval = time.Second
 	memberTTL         = 6 * time.Second
 	maxSilence        = 1500 * time.Millisecond
@@ -24,35 +24,38 @@ const (
 	firstRun = 3 * time.Second
 
 	// minSilent and maxRemovalPause limit the pause of automatic deregistrations during a suspected
-	// network partition. The pause applies while most of a node's instances, and at least
-	// minSilent, are unresponsive. It lasts for at most maxRemovalPause.
+	// network partition. The pause applies while most of a node's instances are unresponsive,
+	// provided that their number is at least minSilent. The pause lasts for at most
+	// maxRemovalPause.
 	minSilent       = 3
 	maxRemovalPause = time.Hour
-	// silenceInterval is how often every server tests whether most instances are unresponsive. A
-	// new leader therefore knows the duration of a pause with this precision.
+	// silenceInterval is how often every server tests whether most instances of a shared node are
+	// unresponsive, which pauses their deregistration. A new leader uses those tests to tell how
+	// long the pause has already lasted, so it can be wrong by this interval.
 	silenceInterval = 10 * time.Second
 
-	// maxRuns is the upper limit for concurrent runs of checks. The limit is lower on small hosts:
-	// one run for every filesPerRun of the limit of open files, and one run for every memoryPerRun
-	// bytes of the memory limit. A run needs about an eighth of memoryPerRun.
+	// maxRuns is the upper limit for the number of checks that execute concurrently. The limit is
+	// lower on small hosts: each check needs filesPerRun of the allowed open files, and
+	// memoryPerRun bytes of the memory limit. A check really uses about an eighth of memoryPerRun.
 	maxRuns      = 8192
 	filesPerRun  = 4
 	memoryPerRun = 512 << 10
-	// The quick lane, in which every run of a check starts, has 1/quickShare of the slots. A run
-	// must leave that lane after quickTime.
+	// Of the capacity for concurrent checks, 1/quickShare is reserved for checks that have just
+	// started (the quick lane; see [slots]). A check may use that part for at most quickTime.
 	quickShare = 4
 	quickTime  = 500 * time.Millisecond
-	// longWeight and silentWeight are the weights of expensive runs in their service's load, where
-	// an ordinary run has weight 1. longWeight applies if the check's timeout exceeds maxProbeTime.
-	// silentWeight applies if the check is already critical because its target does not respond.
+	// longWeight and silentWeight say how many ordinary checks an expensive check counts as, when
+	// the concurrency limit is shared among services. longWeight applies if the check's timeout
+	// exceeds maxProbeTime. silentWeight applies if the check is already critical because its
+	// target does not respond.
 	longWeight   = 4
 	silentWeight = 16
-	// oldestEvery is how often a lane gives a slot to the run that has waited longest, regardless
-	// of load. This ensures that no run waits forever.
+	// oldestEvery is how often a [lane] starts the check that has waited longest, regardless of its
+	// service's load. This ensures that no check waits forever.
 	oldestEvery = 2 * quickTime
-	// minSlowWait is the minimum time that an interrupted run waits for the slow lane before it
-	// starts over in the quick lane. If the check's timeout is longer, the run waits for that long
-	// instead.
+	// minSlowWait applies to a check that was interrupted because too many slow checks were
+	// executing. The check waits for room among the slow checks for its own timeout, but at least
+	// for minSlowWait. After that, it is queued like a new check.
 	minSlowWait = 3 * time.Second
 
 	// interfacesAge is how long the list of this host's addresses is cached.
@@ -73,7 +76,7 @@ const (
 	maxProbeTime = 30 * time.Second
 	probeMargin  = 2 * time.Second
 	// maxUndecided is how long a member waits for unresponsive members to confirm a failed check.
-	// It exceeds memberTTL, so a member that has really failed is removed before then.
+	// It exceeds memberTTL, so that the leader has time to remove a member that has really failed.
 	maxUndecided = 10 * time.Second
 
 	// moveRetry is the time between attempts to move a registration that the servers refused.

@@ -77,9 +77,10 @@ type Member struct {
 	locks   instanceLocks
 	running atomic.Int64 // number of shared checks that this server runs
 	runners sync.Map     // maps runnerKey to each running *check.Runner
-	// ownSlots limits the runs of this member's own checks, and probeSlots the runs on behalf of
-	// other members. A failed run keeps its slot while the other members repeat it. With a single
-	// pool, members could fill all slots while waiting for each other.
+	// ownSlots limits how many of this member's own checks execute concurrently. probeSlots does
+	// the same for the checks that it repeats on behalf of other members. A failed check counts
+	// against ownSlots until the other members have repeated it. With a single limit, all members
+	// could reach that limit while waiting for each other.
 	ownSlots, probeSlots *slots
 
 	mu sync.Mutex
@@ -107,9 +108,9 @@ func (m *Member) node(ctx context.Context) (string, error) {
 	if !versions.MayPropose(state.SharedVersion) {
 		return "", nil
 	}
-	// Only a server that is not alive seems to lack support. Just after a start, this server's
-	// state may not show yet that the other server was upgraded, so wait for the state and test
-	// again.
+	// All live servers support shared nodes, and only a server that is down seems not to. That
+	// server may already have been upgraded: just after a start, this server's state may be too old
+	// to show that. Wait for the state, and test again.
 	if _, _, err := m.cfg.Replica.View(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}); err != nil || versions.Require(state.SharedVersion) != nil {
 		return "", err
 	}
@@ -120,8 +121,8 @@ func (m *Member) node(ctx context.Context) (string, error) {
 // is done.
 func (m *Member) Run(ctx context.Context) error {
 	for ok := true; ok; ok = backoff.Sleep(ctx, heartbeatInterval) {
-		// Finish interrupted moves even if shared_node was unset after the crash that interrupted
-		// them.
+		// A crash may have interrupted the move of a registration to the shared node. Finish such
+		// moves even if shared_node has been unset since.
 		m.finishMoves(ctx)
 		if name, _ := m.node(ctx); name != "" {
 			m.serve(ctx, name)
@@ -156,9 +157,9 @@ func (m *Member) heartbeat(ctx context.Context, name string) error {
 	return m.write(ctx, "", &shared.Join{Node: name, Member: m.cfg.Self})
 }
 
-// noteJoin records and logs the result of a heartbeat if the leader rejected it as a conflict. Any
-// other result clears the record. Errors such as the lack of a leader are reported by other
-// components.
+// noteJoin records and logs the error of a heartbeat if the leader rejected the heartbeat as a
+// conflict. Any other result clears the recorded error. Errors such as the lack of a leader are
+// reported by other components.
 func (m *Member) noteJoin(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -45,8 +45,9 @@ func (m *Member) setUnmoved(stayed map[string]moveFailure) {
 	m.unmoved = stayed
 }
 
-// movePass tries to move each registration, except those that were rejected within moveRetry
-// according to before. It returns the registrations that remain rejected.
+// movePass tries to move each registration to the shared node, and returns the failures by service
+// ID. The parameter before holds the failures of the previous call. A registration that failed less
+// than moveRetry ago is not tried again, and keeps its failure.
 func (m *Member) movePass(ctx context.Context, node string, before map[string]moveFailure) map[string]moveFailure {
 	stayed := map[string]moveFailure{}
 	for id, aliased := range m.cfg.Own.ClientServices() {
@@ -72,7 +73,7 @@ func (m *Member) movePass(ctx context.Context, node string, before map[string]mo
 }
 
 // move moves one registration to the shared node, together with the current results of its checks.
-// aliased says whether an alias check refers to the instance, which prevents the move.
+// The parameter aliased is true if an alias check refers to the instance, which prevents the move.
 func (m *Member) move(ctx context.Context, node, id string, aliased bool) error {
 	unlock, err := m.locks.lock(ctx, id)
 	if err != nil {
@@ -100,8 +101,9 @@ func (m *Member) move(ctx context.Context, node, id string, aliased bool) error 
 		hasResult := row.Status != health.Critical || (row.Output != "" && row.Output != check.ExpiredOutput(row.Output))
 		cmd.Register.Checks = append(cmd.Register.Checks, shared.NewCheck{Row: *row, Definition: registration.Stored(&own.Checks[i]), HasResult: hasResult})
 	}
-	// Try the command on the local state first. TTL updates of this instance wait for the lock that
-	// is held here, so a move that cannot succeed must fail without waiting for a leader.
+	// Try the command on the local state first, so that a move that cannot succeed fails without
+	// waiting for a leader. This function holds the instance's lock, so such a wait would also
+	// block the instance's TTL updates.
 	if result, _ := m.view().DryRun(cmd); result.Err != nil {
 		return result.Err
 	}
@@ -117,8 +119,9 @@ func (m *Member) finishMoves(ctx context.Context) {
 	if len(m.view().Shared.Receipts(m.cfg.Self.ID)) == 0 {
 		return
 	}
-	// Read the receipts again from an up-to-date state. While a server replays its Raft log, its
-	// state contains receipts that were dropped long ago.
+	// Read the records of unfinished moves (receipts) again from an up-to-date state. While a
+	// server replays its Raft log, its state contains receipts of moves that were finished long
+	// ago.
 	v, _, err := m.cfg.Replica.View(ctx, mvcc.ReadOptions{})
 	if err != nil {
 		return

@@ -22,9 +22,12 @@ type Problems struct {
 	AwaitsUpgrade bool `json:",omitempty"`
 	// HiddenFromDNS is set if the DNS token can read the server's own node, but not the shared one.
 	HiddenFromDNS bool `json:",omitempty"`
-	// Own lists, ordered by ID, the instances that were registered through the HTTP API and would
-	// leave discovery if this server failed. On a member of a shared node, these are the instances
-	// that cannot move there. On any other server, they are the instances that run on other hosts.
+	// Own lists the instances that would needlessly leave discovery if this server failed, because
+	// they were registered through the HTTP API on the server's own node. It is ordered by ID.
+	//
+	//   - If the server has a shared node, Own lists the instances that could not be moved to that
+	//     node.
+	//   - Otherwise, Own lists the instances whose addresses belong to other hosts.
 	Own []OwnInstance `json:",omitempty"`
 }
 
@@ -49,8 +52,8 @@ func (m *Member) Problems() Problems {
 	if joinErr != nil {
 		p.Join = joinErr.Error()
 	}
-	// While this server is starting, its state may not show yet that a server that is down has been
-	// upgraded.
+	// A server that is down may have been upgraded already. While this server is starting, its
+	// state may be too old to show that upgrade.
 	starting := m.cfg.Replica.Ready() != nil
 	p.AwaitsUpgrade = m.cfg.Versions.Require(state.SharedVersion) != nil && (!starting || !m.cfg.Versions.MayPropose(state.SharedVersion))
 	p.HiddenFromDNS = m.hiddenFromDNS(p.Node)
@@ -67,8 +70,8 @@ func (m *Member) hiddenFromDNS(node string) bool {
 }
 
 // foreignInstances returns the instances that were registered with this server through the HTTP
-// API, but run on other hosts. It returns nil in a cluster with a single server, where no other
-// server could hold them.
+// API, but run on other hosts. It returns nil in a cluster with a single server, because no other
+// server could take over the registrations.
 func (m *Member) foreignInstances() (foreign []OwnInstance) {
 	if len(m.cfg.Replica.Node.Peers()) < 2 {
 		return nil

@@ -49,7 +49,7 @@ func (m *Member) Checks() []*health.Check {
 }
 
 // merge combines two lists into one that is ordered by ID. If both lists have an ID, it keeps the
-// element from first.
+// element from the first list.
 func merge[T any](first, second []T, id func(T) string) []T {
 	all := append(first, second...)
 	slices.SortStableFunc(all, func(a, b T) int { return strings.Compare(id(a), id(b)) })

@@ -22,9 +22,10 @@ type ttlReport struct {
 	status health.Status
 }
 
-// Recheck returns this server's fresh results, from after since, for the checks of an instance on a
-// shared node. If serviceID is empty, it covers all checks of the node. The results include only
-// the checks that this server runs and, if it is the leader, the TTL checks.
+// Recheck returns this server's results for the checks of an instance on a shared node. Only
+// results after the given time count. If serviceID is empty, Recheck covers all checks of the node.
+// The results include only the checks that this server runs and, if it is the leader, the TTL
+// checks.
 func (m *Member) Recheck(timers *Timers, node, serviceID string, since time.Time) map[string]check.Finding {
 	v, q := m.view(), &health.NodeChecks{Node: node, ServiceID: serviceID}
 	var rows []*health.Check
@@ -40,7 +41,9 @@ func (m *Member) Recheck(timers *Timers, node, serviceID string, since time.Time
 			continue
 		}
 		if runner, ok := m.runners.Load(keyOf(c)); ok {
-			findings[c.ID] = runner.(*check.Runner).Recheck(since, 0) // no delay, because the slots limit concurrency
+			// No delay is needed to spread the checks out, because their concurrency is already
+			// limited.
+			findings[c.ID] = runner.(*check.Runner).Recheck(since, 0)
 		} else if n := timers.of(c.Node); n != nil && c.Definition.TTL > 0 {
 			findings[c.ID] = n.finding(c, since)
 		}

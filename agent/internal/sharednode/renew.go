@@ -6,10 +6,12 @@ import (
 	"github.com/muster-sd/muster/health/shared"
 )
 
-// These methods implement [replica.SharedTimers]. Each returns true if restarting timers was all
-// that the command needed, so that it needs no Raft log entry. Each reads the state again after
-// restarting a timer, because the timer may have just expired, and a tracker forgets a timer once
-// its expiry is applied.
+// These methods implement [replica.SharedTimers]. Each returns true if the command only restarts
+// timers, and so needs no Raft log entry.
+//
+// Each method reads the state again after restarting a timer, to see whether the timer has just
+// expired. The restart itself may not reveal that, because a [deadline.Tracker] forgets a timer
+// once its expiry is applied.
 
 // Heartbeat restarts the TTL of an existing member. It returns false if the server is not a member,
 // so that the command must go through the Raft log.
@@ -29,7 +31,8 @@ func (t *Timers) Heartbeat(c *shared.Join) bool {
 
 // Report handles an update of a TTL check whose status stays the same: it restarts the TTL, and
 // defers writing the output. It returns false if the update must go through the Raft log. That
-// includes any update after the TTL has expired, because the stored cause must be replaced.
+// includes any update after the TTL has expired, because the stored check must no longer name the
+// expiry as its cause.
 func (t *Timers) Report(c *shared.Report) bool {
 	v := t.View()
 	row, stored := v.Shared.Check(c.Node, c.CheckID), v.Health.Check(c.Node, c.CheckID)
@@ -54,8 +57,9 @@ func (t *Timers) Register(c *shared.Register) bool {
 	return true
 }
 
-// restart restarts the TTL timer of a check and, if removal is set, its deregistration timer. It
-// returns false if a timer could not be restarted, or if the check has changed meanwhile.
+// restart restarts the TTL timer of a check. If the parameter removal is true, it also restarts the
+// deregistration timer. It returns false if a timer could not be restarted, or if the check has
+// changed meanwhile.
 func (t *Timers) restart(c *shared.Check, removal bool) bool {
 	n := t.of(c.Node)
 	for timer, length := range countedTimers(c) {

@@ -28,7 +28,8 @@ func (c *checks) markDirty(j *job, result *shared.Result) {
 }
 
 // writeOutputNow makes storeResults write the job's latest output immediately instead of at the
-// next check_update_interval. It is called when the output states a new cause.
+// next check_update_interval. It is called when the check has the same status as before, but for a
+// different reason.
 func (c *checks) writeOutputNow(j *job) {
 	c.resultsMu.Lock()
 	j.causes++
@@ -58,9 +59,10 @@ func (c *checks) storeResults(ctx context.Context, write func(*shared.Results) e
 	}
 }
 
-// dueResults returns the results that must be written immediately: takeovers, first results, new
-// statuses and new causes. It queues other changes of output for the next check_update_interval.
-// After a successful write, the caller must pass causes to noteWritten.
+// dueResults returns the check results that must be written immediately. Those are a check's first
+// result, a new status, a new reason for the status, and a reassignment to another member. Other
+// changes of output are queued for the next check_update_interval. After a successful write, the
+// caller must pass the returned map to noteWritten.
 func (c *checks) dueResults(v *state.View) (due []shared.Result, causes map[*job]int) {
 	c.resultsMu.Lock()
 	defer c.resultsMu.Unlock()
@@ -75,7 +77,8 @@ func (c *checks) dueResults(v *state.View) (due []shared.Result, causes map[*job
 		r.CheckID, r.ModifyIndex = row.ID, row.ModifyIndex
 		switch {
 		case r.TakenBy != "":
-			// A takeover is not retried. If the write is lost, the check's next run decides again.
+			// The reassignment to another member is not retried. If the write is lost, the next
+			// execution of the check decides again.
 			due, j.last = append(due, r), nil
 		case r.Status != stored.Status || !row.HasResult || (j.written != j.causes && r.Output != stored.Output):
 			due, c.dirty[j], causes[j] = append(due, r), true, j.causes
@@ -87,9 +90,9 @@ func (c *checks) dueResults(v *state.View) (due []shared.Result, causes map[*job
 	return due, causes
 }
 
-// noteWritten records that the outputs with the jobs' latest causes have been written. Comparing a
-// job's output with the stored one would not show that, because the servers truncate outputs when
-// they are short of space.
+// noteWritten records, for each job in the map, that the latest reason for its check's status has
+// been written. Comparing the job's output with the stored output would not show that, because the
+// servers truncate outputs when they are short of space.
 func (c *checks) noteWritten(causes map[*job]int) {
 	c.resultsMu.Lock()
 	defer c.resultsMu.Unlock()
@@ -98,8 +101,8 @@ func (c *checks) noteWritten(causes map[*job]int) {
 	}
 }
 
-// logResults logs the takeovers and the new failures among results that have just been written. v
-// is the state from before the write.
+// logResults logs the checks that the given results have reassigned to another member, or have made
+// critical. The results have just been written, and v is the state from before the write.
 func (c *checks) logResults(v *state.View, results []shared.Result) {
 	for _, r := range results {
 		if r.TakenBy != "" {

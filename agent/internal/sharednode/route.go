@@ -11,9 +11,9 @@ import (
 // changeInstance applies a change to the instance with the given ID wherever it is registered. It
 // calls onOwn for this server's own node, onShared for the shared node, or both.
 //
-// If each node has a different instance with this ID, the shared one gets the change. An ID that
-// this server does not know also goes to the shared node, because only the leader can tell for
-// certain that it is unknown.
+// If each node has a different instance with this ID, the shared instance gets the change. If this
+// server does not know the ID, the change also goes to the shared node. This server's state may
+// lag, so only the leader can tell that the instance does not exist.
 func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() error, onShared func(node string) error) error {
 	there := m.SharedInstance(id)
 	if m.cfg.Node() == "" || (there == nil && m.cfg.Own.FileService(id)) {
@@ -28,8 +28,9 @@ func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() err
 	case own == nil || (there != nil && !shared.SameInstance(there, &own.Service)):
 		return onShared(node)
 	}
-	// Apply the change to both nodes. This server has its own copy of the registration, which has
-	// not moved yet, is in a move with an unknown outcome, or duplicates a shared instance.
+	// This server has its own copy of the registration, so apply the change to both nodes. The copy
+	// exists for one of three reasons: it has not moved to the shared node yet, the outcome of its
+	// move is unknown, or it duplicates a shared instance.
 	unlock, err := m.locks.lock(ctx, id)
 	if err != nil {
 		return err

@@ -7,11 +7,13 @@ import (
 	"time"
 )
 
-// slots limits the number of concurrent runs of checks. Without a limit, checks of unresponsive
-// targets would use up the server's file descriptors and memory.
+// slots limits how many checks execute concurrently. Each execution (a [run]) needs one slot.
+// Without a limit, checks of unresponsive targets would use up the server's file descriptors and
+// memory.
 //
-// The slots are divided into two lanes. A run starts in the quick lane, and must move to the slow
-// lane after quickTime. Hung targets therefore cannot keep other checks from starting.
+// The slots are divided into two groups, called lanes. A check starts in the quick lane, and must
+// move to the slow lane after quickTime. Checks of hung targets thus leave the quick lane soon, and
+// cannot keep other checks from starting.
 type slots struct {
 	mu          sync.Mutex
 	quick, slow lane
@@ -36,7 +38,8 @@ type run struct {
 	retry           *time.Timer // set while an interrupted run waits for the slow lane
 }
 
-// slotCount returns the number of slots in each of a member's two pools. files and memory are the
+// slotCount returns how many of a member's own checks may execute concurrently. The same number
+// applies separately to the checks that it repeats for other members. The parameters are the
 // process's limits of open files and of memory, or zero if they are unknown.
 func slotCount(files uint64, memory int64) int {
 	runs := uint64(maxRuns)
@@ -53,8 +56,9 @@ func newSlots(count int) *slots {
 	return &slots{quick: newLane(count / quickShare), slow: newLane(count - count/quickShare)}
 }
 
-// add queues a run, and calls r.do in a new goroutine once a slot is free. After r.ctx is done, the
-// caller must call cancel to remove the run from the queue.
+// add queues the execution of a check, and calls r.do in a new goroutine once the concurrency limit
+// allows. After r.ctx is done, the caller must call the returned function to remove r from the
+// queue.
 func (s *slots) add(r *run) (cancel func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,8 +73,9 @@ func (s *slots) add(r *run) (cancel func()) {
 	}
 }
 
-// dispatch starts waiting runs in all free slots. Slots of the slow lane that no interrupted run is
-// waiting for go to runs from the quick lane's queue. The caller must hold s.mu.
+// dispatch starts waiting checks until no slot is free. Each lane serves its own queue first. If
+// the slow lane then still has free slots, they go to checks from the quick lane's queue. The
+// caller must hold s.mu.
 func (s *slots) dispatch() {
 	for _, step := range [...]struct{ from, to *lane }{{&s.quick, &s.quick}, {&s.slow, &s.slow}, {&s.quick, &s.slow}} {
 		for !step.to.full() && step.from.waiting.Len() > 0 {
@@ -100,9 +105,10 @@ func (s *slots) execute(ctx context.Context, r *run) {
 	s.dispatch()
 }
 
-// postpone queues an interrupted run for the slow lane. If the run gets no slot within its timeout
-// (and at least minSlowWait), it starts over in the quick lane. By then its target may have
-// recovered, or the run may be able to displace another. The caller must hold s.mu.
+// postpone queues an interrupted check for the slow lane. The check waits there for its own
+// timeout, but at least for minSlowWait. If it has not started by then, it returns to the quick
+// lane's queue. Its target may have recovered meanwhile, or the check may now be able to displace
+// another. The caller must hold s.mu.
 func (s *slots) postpone(r *run) {
 	s.slow.enqueue(r)
 	turn := r.turn
@@ -117,8 +123,9 @@ func (s *slots) postpone(r *run) {
 	})
 }
 
-// demote moves a run that has used up quickTime from the quick lane to the slow lane. If the slow
-// lane is full, it interrupts either this run or one in the slow lane; see [lane.victimFor].
+// demote moves a check that has been executing for quickTime from the quick lane to the slow lane.
+// If the slow lane is full, demote interrupts either this check or a check in the slow lane; see
+// [lane.victimFor].
 func (s *slots) demote(r *run) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

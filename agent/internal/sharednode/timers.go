@@ -180,8 +180,9 @@ func countedTimers(c *shared.Check) iter.Seq2[shared.Timer, time.Duration] {
 }
 
 // changedTimers returns a function for [deadline.Source.Changes], which lists the timers that have
-// changed since its previous call. It covers the deregistration timers if removal is set, and
-// otherwise the TTLs. If observe is not nil, the function also passes it each view that it reads.
+// changed since its previous call. If the parameter removal is true, the function lists
+// deregistration timers, and otherwise TTL timers. It also passes each view that it reads to the
+// callback observe, which may be nil.
 func (n *nodeTimers) changedTimers(removal bool, observe func(*state.View, *mvcc.Watch)) func(*mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
 	seen := shared.NewTable()
 	return func(w *mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {

@@ -45,8 +45,8 @@ func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.
 }
 
 // dropSuperseded is called after s was registered on the shared node. It removes an earlier
-// registration with the same ID and service name from this server's own node, unless the regular
-// move will remove that copy anyway.
+// registration with the same ID and service name from this server's own node. It leaves that
+// registration alone if [Member.moveAll] will remove it anyway.
 func (m *Member) dropSuperseded(ctx context.Context, o mvcc.WriteOptions, s *catalog.Service) error {
 	own := m.cfg.Own.ClientService(s.ID)
 	if own == nil || own.Service.Name != s.Name || (shared.SameInstance(&own.Service, s) && m.validateService(s.Node, &own.Registration) == nil) {

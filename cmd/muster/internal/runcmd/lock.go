@@ -156,10 +156,11 @@ func (r *lockRunner) runChild(streams cli.Streams, session *lockSession, held *h
 	return nil
 }
 
-// awaitNewFence returns when ctx is canceled, or when the key's fencing token differs from the
-// token that keys.Fence had at the start. A snapshot restore changes the token, but leaves the lock
-// with its session. If the command kept running, the servers would reject its fenced writes, and no
-// other contender could take over the lock.
+// awaitNewFence polls the lock's key until the key's fencing token changes, or ctx is canceled.
+//
+// A snapshot restore changes the fencing token, although the session still holds the lock. The
+// child process has the old token, so the servers would reject its fenced writes. The caller must
+// stop the child process, which would otherwise keep other contenders from getting the lock.
 func awaitNewFence(ctx context.Context, keys *cli.KVClient, key string) {
 	tick := time.NewTicker(lockRenewal)
 	defer tick.Stop()
