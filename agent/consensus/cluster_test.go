@@ -154,7 +154,8 @@ func (c *cluster) context() context.Context {
 	return ctx
 }
 
-// lead calls do on the current leader among servers, and retries until it succeeds.
+// lead calls do on the current leader among servers, and returns the server on which do succeeded.
+// It retries after ErrNotLeader, ErrNotReady and ErrUncertain. Any other error fails the test.
 func (c *cluster) lead(servers []*server, do func(s *server) error) *server {
 	c.t.Helper()
 	for {

@@ -161,8 +161,8 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// restartOnFullDisk stops a server, starts it again on a full disk, and checks that it still has
-// all its data.
+// restartOnFullDisk stops a server and starts it again on a full disk. It then frees the space, and
+// checks that the server still has all its data and accepts a write.
 func restartOnFullDisk(t *testing.T, n *Node, cfg Config, disk string, want uint64) {
 	t.Helper()
 	stop(t, n)

@@ -103,8 +103,9 @@ func (c *clients) hold(l *lease, r *rand.Rand) {
 	c.leases.all = append(c.leases.all, l)
 }
 
-// createSession creates a session, and tries to acquire the key "lock" with it. When the session
-// expires, the lock is released with a lock delay.
+// createSession creates a session. Each successful renewal through the server that created the
+// session also tries to acquire the key "lock". If the session holds the lock when it expires, the
+// lock is released with a lock delay.
 func (c *clients) createSession(ctx context.Context, r *rand.Rand) (*lease, error) {
 	var created struct{ ID string }
 	body := fmt.Sprintf(`{"NodeChecks": [], "Node": "holder", "TTL": "%v", "LockDelay": "%v"}`, ttl/2, lockDelay)

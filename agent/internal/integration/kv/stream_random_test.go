@@ -446,10 +446,10 @@ func (x *proof) plain() error {
 	return nil
 }
 
-// TestStreamsLoseNothing makes random changes while followers rebuild the data from change streams.
-// Each stream is cut at a random moment, and resumed at another agent. Every follower must receive
-// each version that point-in-time reads show, once and in order. With -streams, the test also
-// restarts servers, changes leaders, restores snapshots and overflows the servers' history.
+// TestStreamsLoseNothing makes random changes and restores a snapshot while followers rebuild the
+// data from change streams. Each stream is cut at a random moment, and resumed at another agent.
+// Every follower must receive each version that point-in-time reads show, once and in order. With
+// -streams, the test also restarts servers, changes leaders and overflows the servers' history.
 func TestStreamsLoseNothing(t *testing.T) {
 	parallel.Long(t)
 	agenttest.Virtual(t, testStreamsLoseNothing)

@@ -20,8 +20,8 @@ func reloadWith(t *testing.T, a *agenttest.Agent, fragments ...string) {
 	}
 }
 
-// exhausted sends a request twice, which exhausts a rate limit with a burst of one, and returns the
-// status and body of the second response.
+// exhausted sends a request twice, which exhausts a rate limit with a burst of one whether or not
+// other requests count against that limit. It returns the status and body of the second response.
 func exhausted(t *testing.T, a *agenttest.Agent, method, path string) (int, string) {
 	t.Helper()
 	var status int

@@ -298,8 +298,9 @@ func (r *rollout) awaitRemedy(a *agenttest.Agent, kind, remedy string) {
 }
 
 // awaitAt waits until the doctor reports all the given kinds of findings if want is set, and
-// otherwise none of them. It asks agent a, or the leader if a is nil. It polls slowly, because each
-// request makes the doctor probe all agents.
+// otherwise none of them. A finding counts only if its fix contains remedy. awaitAt asks agent a,
+// or the leader if a is nil. It polls slowly, because each request makes the doctor probe all
+// agents.
 func (r *rollout) awaitAt(a *agenttest.Agent, remedy string, want bool, kinds ...string) {
 	r.t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); len(kinds) > 0; time.Sleep(2 * time.Second) {

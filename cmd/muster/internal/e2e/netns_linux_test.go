@@ -200,7 +200,7 @@ func TestNetnsThreeServers(t *testing.T) {
 	x.finish()
 }
 
-// TestNetnsFiveServers partitions a minority of five servers from the others. See also
+// TestNetnsFiveServers partitions two of five servers from the others. See also
 // TestChaosFiveServers.
 func TestNetnsFiveServers(t *testing.T) {
 	t.Parallel()

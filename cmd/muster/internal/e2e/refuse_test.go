@@ -28,8 +28,9 @@ type refusal struct {
 	noData  bool     // the data directory must not exist before or after
 }
 
-// run starts the agent, and checks that it prints the expected error, exits with code 1, and leaves
-// no other trace.
+// run starts the agent, and checks that it prints the expected error, exits with code 1, leaves no
+// pid file, and changes no existing file except raft.db. If r.noData is set, the agent must not
+// create its data directory either.
 func (r refusal) run(t *testing.T, s *proctest.Config) {
 	t.Helper()
 	flags := r.prepare(t, s)
