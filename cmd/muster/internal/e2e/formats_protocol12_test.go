@@ -196,8 +196,8 @@ func (s deletionSet) writeAfterScans(t *testing.T, c etcdClient, key string) {
 	}
 }
 
-// paths returns the HTTP paths that read the set's content. Their responses stay the same after a
-// snapshot restore.
+// paths returns the HTTP paths that read the set's content. The response bodies stay the same
+// after a snapshot restore.
 func (s deletionSet) paths() []string {
 	paths := []string{"/v1/etcd/key?key=/" + s.Name + "/scanned"}
 	for _, prefix := range []string{"/quiet/", "/key/", "/key/k", "/tree/", "/reused/", "/recent/"} {
