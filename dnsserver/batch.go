@@ -26,8 +26,8 @@ import (
 // The work that is done before a query is postponed must have no lasting effect, such as
 // incrementing a metric. Otherwise the effect would happen twice.
 
-// errPostponed means that a UDP query could block, and must be answered on another goroutine. It
-// never reaches a client.
+// errPostponed means that a UDP query must be answered on another goroutine, for example because it
+// could block. It never reaches a client.
 var errPostponed = errors.New("the query is postponed")
 
 // batchContext is the context of a UDP query while the goroutine that has read it tries to answer

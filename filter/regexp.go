@@ -8,8 +8,8 @@ import (
 
 // maxTrialSize limits the memory that [Regexp] spends on compiling a pattern that it will reject
 // anyway. Regexp normally compiles an oversized pattern, so that its error can state the exact
-// number of instructions. It skips that step if the pattern needs more than maxTrialSize
-// instructions, which take about 2 MB.
+// number of instructions. It skips that step if a lower estimate of the program's size already
+// exceeds maxTrialSize instructions, which take about 2 MB.
 const maxTrialSize = 50_000
 
 // Regexp compiles the regular expression text. It returns an error if the program has more than

@@ -51,9 +51,9 @@ const (
 	// quarter of the memory to other services, and one token leaves an eighth to other tokens.
 	serviceFactor = 3
 	tokenFactor   = 7
-	// freeReasonBytes limits the length of the reason text that an operator gives for maintenance
-	// mode. With a reason up to this length, enabling maintenance mode succeeds even if the memory
-	// limit is reached.
+	// freeReasonBytes applies to the reason text that an operator gives for maintenance mode. With
+	// a reason up to this length, enabling maintenance mode is exempt from the memory limit. A
+	// longer reason is subject to that limit.
 	freeReasonBytes = 1 << 10
 )
 

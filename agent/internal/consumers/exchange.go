@@ -194,8 +194,8 @@ func (s *Surveyor) AnswerReport(ctx context.Context, _ *rpc.QueryRequest, body [
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout/2)
 	defer cancel()
 	if err := s.deliver(ctx, body); err != nil {
-		// Only the server that asked for the report is unreachable. Return the code Invalid, so
-		// that the client agent does not treat this relaying server as faulty.
+		// Return the code Invalid, so that the client agent does not treat this relaying server as
+		// faulty when only the server that asked for the report is unreachable.
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot deliver the report: " + err.Error()}
 	}
 	return send(rpc.Reply{})

@@ -90,7 +90,7 @@ type entry struct {
 type phase int
 
 const (
-	due         phase = iota // a server must confirm the result soon
+	due         phase = iota // a server must confirm the result as soon as possible
 	current                  // a blocking query is watching for changes
 	interrupted              // a refresh of a current entry has failed
 	resting                  // the entry is idle, and is rarely refreshed

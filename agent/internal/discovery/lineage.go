@@ -67,9 +67,9 @@ func (e *entry) origin() origin {
 }
 
 // tokenOrigin returns a generation and an index at which a token existed. e must be the entry with
-// the token's permissions. The index is the earliest that the servers report for the token. If they
-// report none, it is the result's index, which can be much later, because changes of other tokens
-// raise it too.
+// the token's permissions. The index is the one since which the token has existed, according to the
+// servers. If they do not report that index, tokenOrigin uses the result's index, which can be much
+// later, because changes of other tokens raise it too.
 func (e *entry) tokenOrigin() origin {
 	o := e.origin()
 	if granted, _ := e.value.(*acl.Granted); granted != nil && granted.Since > 0 {

@@ -61,7 +61,8 @@ func (t *table) contents() *savedCache {
 // stay inactive until a caller presents the token; see [table.claim].
 func (t *table) load(saved *savedCache) {
 	t.state = origin{generation: saved.Generation, index: saved.Began, inexact: true, alive: t.fromWall(saved.Alive, 0)}
-	// The clock was set back, so the saved time cannot be compared with the age of another cluster.
+	// If the saved time lies in the future, the clock was set back. Discard that time, because any
+	// other cluster may have begun since the file was saved.
 	if saved.Alive.After(t.config.Now()) {
 		t.state.alive = time.Time{}
 	}

@@ -40,8 +40,8 @@ type job struct {
 	self   shared.Member // this server's member record when the job started
 	runner *check.Runner
 	// last is the check's latest result, or nil. The field causes counts how often the reason in
-	// the check's output has changed. The field written is the value of that counter when the
-	// output was last stored in the replicated state. checks.resultsMu guards all three fields.
+	// the check's output has changed. The field written is the value of that counter that the
+	// replicated state is known to reflect. checks.resultsMu guards all three fields.
 	last            *shared.Result
 	causes, written int
 }

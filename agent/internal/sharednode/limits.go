@@ -35,8 +35,9 @@ const (
 	silenceInterval = 10 * time.Second
 
 	// maxRuns is the upper limit for the number of checks that execute concurrently. The limit is
-	// lower on small hosts: each check needs filesPerRun of the allowed open files, and
-	// memoryPerRun bytes of the memory limit. A check really uses about an eighth of memoryPerRun.
+	// lower on small hosts: it allows one check for every filesPerRun files that the process may
+	// open, and one check for every memoryPerRun bytes of the memory limit. A check really uses
+	// about an eighth of memoryPerRun.
 	maxRuns      = 8192
 	filesPerRun  = 4
 	memoryPerRun = 512 << 10

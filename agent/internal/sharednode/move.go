@@ -45,9 +45,10 @@ func (m *Member) setUnmoved(stayed map[string]moveFailure) {
 	m.unmoved = stayed
 }
 
-// movePass tries to move each registration to the shared node, and returns the failures by service
-// ID. The parameter before holds the failures of the previous call. A registration that failed less
-// than moveRetry ago is not tried again, and keeps its failure.
+// movePass tries to move each registration to the shared node, and returns the registrations that
+// remain rejected, by service ID. The parameter before holds the result of the previous call. A
+// registration that was rejected less than moveRetry ago is not tried again, and stays in the
+// result.
 func (m *Member) movePass(ctx context.Context, node string, before map[string]moveFailure) map[string]moveFailure {
 	stayed := map[string]moveFailure{}
 	for id, aliased := range m.cfg.Own.ClientServices() {

@@ -22,8 +22,8 @@ type Problems struct {
 	AwaitsUpgrade bool `json:",omitempty"`
 	// HiddenFromDNS is set if the DNS token can read the server's own node, but not the shared one.
 	HiddenFromDNS bool `json:",omitempty"`
-	// Own lists the instances that would needlessly leave discovery if this server failed, because
-	// they were registered through the HTTP API on the server's own node. It is ordered by ID.
+	// Own lists the instances that would leave discovery if this server failed, because they were
+	// registered through the HTTP API on the server's own node. It is ordered by ID.
 	//
 	//   - If the server has a shared node, Own lists the instances that could not be moved to that
 	//     node.
