@@ -66,8 +66,9 @@ func checkReplaced(p *process, n *identity) error {
 	}))
 }
 
-// statusAt returns a function that fetches the status of the server at an address, provided that
-// this server has the same node ID as this agent. With any other server, the handshake fails.
+// statusAt returns a function that fetches the status of the server at a given address. The request
+// succeeds only if the server there has the same node ID as this agent, because the RPC handshake
+// fails for any other ID.
 func statusAt(p *process, n *identity) recovery.AddressFunc {
 	inspector := &membership.Inspector{CallOutside: callOutside(p, n)}
 	return recoveryStatus(func(ctx context.Context, address string) (membership.ServerStats, error) {

@@ -26,8 +26,8 @@ import (
 // because a reload can set shared_node.
 func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.Store, r *replica.Store, st *store.Store, own *local.Registry) *sharednode.Member {
 	c, logger := p.config, p.componentLogger("shared_node")
-	// Always set CurrentTLS, even without a TLS configuration, because a check then keeps no client
-	// between its runs.
+	// Set CurrentTLS even if checks have no TLS configuration. With CurrentTLS set, a check creates
+	// a new network client for each execution, instead of keeping one in memory between executions.
 	options := check.Options{CurrentTLS: func() *tls.Config { return nil }, OutputMaxSize: c.CheckOutputMaxSize, Dial: p.network.DialCheck, Logger: logger}
 	if c.AgentTLSForChecks {
 		options.CurrentTLS = n.certs.Checks

@@ -68,7 +68,8 @@ func (l *Load) StartFollowers(seed uint64) {
 			l.gate.enter()
 			ctx, cancel := context.WithTimeout(l.ctx, requestTimeout)
 			what := all[i%len(all)]
-			// Ignore errors. The followers observe whether the write took effect.
+			// A failed write needs no handling. These writes only provide changes for the clients
+			// that watch the key and the service, and the test checks what those clients see.
 			_, _, _ = l.request(ctx, l.targets[random.IntN(len(l.targets))], http.MethodPut, what.write, strings.NewReader(what.body(fmt.Sprint(i))), nil)
 			cancel()
 			l.gate.leave()

@@ -54,7 +54,7 @@ type Settings struct {
 // Store holds the certificates of an agent. Its methods may be called from any goroutine.
 type Store struct {
 	log     *slog.Logger
-	mu      sync.Mutex // snapshot while files are read
+	mu      sync.Mutex // held while files are read
 	current atomic.Pointer[snapshot]
 	redial  atomic.Pointer[func()]
 }

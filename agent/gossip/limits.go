@@ -230,8 +230,9 @@ const (
 )
 
 const (
-	// homeFirst is how long a starting client agent looks for the servers of its last cluster
-	// before it accepts those of a cluster that was recovered from it.
+	// homeFirst is how long after its start a client agent rejects the servers of a cluster that a
+	// disaster recovery has created from the agent's previous cluster. The delay gives the previous
+	// cluster's servers time to respond, in case the recovery was only a test.
 	homeFirst = 2 * time.Second
 	// maxRelatives is the maximum number of servers of other clusters that an agent remembers. Each
 	// entry expires after relativeIntervals times ReconnectInterval. A server contacts the servers

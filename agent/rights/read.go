@@ -456,7 +456,8 @@ func storedQueryToken(v *state.View, e *prepared.Execute) string {
 	return ""
 }
 
-// listFilter returns a filter for a []T, which keeps the elements that may accepts.
+// listFilter returns a filter for a result of type []T. The filter keeps only the elements for
+// which the given function returns true.
 func listFilter[T any](may func(T) bool) filter {
 	return func(value any) (any, bool) {
 		all := value.([]T)

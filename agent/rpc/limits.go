@@ -226,9 +226,11 @@ const (
 
 // These limits apply to writes and other calls that carry an expiry time.
 const (
-	// writeLifetime is the time that the first attempt of a write has to reach the log. Two round
-	// trips are added to it, and the time to send the write at writeRate bytes per second. An
-	// unknown outcome is neither reported nor resolved before that time has passed.
+	// writeLifetime is how long the first attempt of a write may take to enter the Raft log before
+	// it expires. The client extends that time by two network round trips, and by the time needed
+	// to send the write at writeRate bytes per second. If the client does not know whether a write
+	// was applied, it waits until the attempt has expired before it reports or resolves the unknown
+	// outcome.
 	//
 	// longWriteLifetime replaces writeLifetime for a write to another datacenter. It is also the
 	// upper limit when writeLifetime is scaled for a large cluster.

@@ -8,8 +8,9 @@ const (
 	// 1/reserveShare of the process's file descriptors.
 	maxReserve   = 256
 	reserveShare = 16
-	// maxOtherFiles is how many file descriptors are kept for Raft, health checks and the other ports, unless that
-	// is more than half of them.
+	// maxOtherFiles is the number of file descriptors that HTTP connections must leave free for
+	// Raft, health checks and the agent's other ports. If the process's limit is less than twice
+	// this number, half of the limit is left free instead.
 	maxOtherFiles = 10 << 10
 	// freeHeaderBytes is the size up to which a request header is not counted against the memory
 	// limit. Beyond that size, every headerBytesPerCharge bytes count as much as one connection.

@@ -153,10 +153,10 @@ func (d Dir) CheckReplaced(ctx context.Context, peers []string, status StatusFun
 	return replaced
 }
 
-// contradicts reports whether s shows that its cluster had a leader when a recovery began, at the
-// time given by the parameter recovered. Such a recovery has not replaced the cluster. A server of
-// release 0.8 or earlier reports no outages, so for that server contradicts reports whether it has
-// a leader now.
+// contradicts reports whether the status s shows that its server's cluster still had a leader at
+// the given time, at which a disaster recovery began. If so, the cluster was working, and its
+// servers need not stop for that recovery. A server of release 0.8 or earlier does not report when
+// it had no leader. For such a server, the result is true if it has a leader now.
 func (s Status) contradicts(recovered time.Time) bool {
 	if s.Account == nil {
 		return s.Leader != ""

@@ -77,7 +77,8 @@ func Open(cfg Config) (*Pool, error) {
 		p.err = fmt.Errorf("WAN federation disabled: %w", err)
 		return p, nil
 	}
-	p.mu.Lock() // other servers can already trigger admit
+	// The pool is already open, so another server's join can call p.admit, which reads these fields.
+	p.mu.Lock()
 	p.gossip = pool
 	p.stale, _ = pool.Subscribe()
 	p.current = newView(pool.Members(), pool.Self(), p.loadKept())

@@ -58,7 +58,8 @@ type tokenRotation struct {
 	plannedToken
 	replacement
 	client *api.Client
-	// current has all tokens of the directory except root.
+	// current lists the ACL tokens that the cluster directory (the command's DIR argument) defines,
+	// except for the root token.
 	current []plannedToken
 	record  *revocations
 }
