@@ -52,8 +52,9 @@ func (t Table) trafficWithFailOpen(c catalog.Table, service string) Traffic {
 	return traffic.withFailOpen(entries)
 }
 
-// traffic returns a service's policy and the drains, without reading any instance. The result
-// therefore never fails open; see [Table.trafficWithFailOpen].
+// traffic returns a Traffic that holds only the service's policy and the drains. It does not read
+// the service's instances, so it cannot tell whether too few of them are healthy, and leaves
+// failOpen false. Use [Table.trafficWithFailOpen] if that field is needed.
 func (t Table) traffic(service string) (traffic Traffic) {
 	if t.policies.Len() > 0 {
 		traffic.policy, _ = t.policies.Get(fold(service), nil)

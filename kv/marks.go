@@ -10,8 +10,9 @@ const (
 	// markEmpty names the mark that is the minimum index of missing keys, and of prefixes without
 	// keys.
 	markEmpty = "empty"
-	// markPrefix, followed by a key prefix, names a mark that is the minimum index of that prefix
-	// and of every shorter prefix of it.
+	// markPrefix begins the name of a mark for one key prefix. The index that such a mark stores is
+	// a lower bound for the last-modified index of that key prefix, and of each shorter prefix that
+	// contains its keys. For example, the mark "prefix/app/db" applies to "app/db" and "app/".
 	markPrefix = "prefix/"
 )
 

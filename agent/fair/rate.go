@@ -52,12 +52,17 @@ func (r *Rate) Allow(c Caller) bool {
 	return true
 }
 
-// fits reports whether a request of c may be admitted. That is the case if the bucket has room.
+// fits reports whether a request of c may be admitted. It always may if the bucket holds fewer than
+// r.burst requests.
 //
-// If the bucket is full, the request is still admitted if one of c's groups holds less than its
-// fair share, up to a limited overdraft. Outer groups get a larger overdraft than inner groups.
-// Otherwise, a client that invents names at an inner level could use up the overdraft of all
-// levels.
+// If the bucket is full, fits examines the nested groups that c belongs to, such as its token and
+// then its address; see [Caller]. It looks for the outermost group that has fewer requests in the
+// bucket than its fair share. If there is such a group, the request may overfill the bucket by a
+// limited amount, the overdraft.
+//
+// The overdraft is larger for outer groups than for inner groups. A client can invent names at an
+// inner level, and each new name is a group that is below its share. If all levels had the same
+// limit, that client could use up the overdraft that the outer groups need.
 func (r *Rate) fits(c Caller) bool {
 	group, share := &r.bucket.root, float64(r.burst)
 	excess := int64(group.items) - r.burst

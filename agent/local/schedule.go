@@ -63,9 +63,11 @@ func (s *schedule) retryDenied(n int) {
 	}
 }
 
-// retry schedules the retries after a sync has failed with err. urgent is set while the agent
-// announces itself as unsynced. A failed node then stays out of discovery until the sync succeeds,
-// so the retry comes sooner.
+// retry schedules the retries after a sync has failed with err.
+//
+// urgent is set while the agent tells the cluster that its catalog entries are outdated; see
+// [announcer]. If the leader has marked the agent's node as failed, the node then stays out of
+// discovery until a sync succeeds. To shorten that time, an urgent retry comes sooner.
 func (s *schedule) retry(err error, urgent bool) {
 	// Retry the pending writes on their own. In a large cluster the next full sync can be minutes
 	// away, which is too long for a status change.

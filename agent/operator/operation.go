@@ -51,7 +51,8 @@ func (s *Server) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, s
 	return send(rpc.Reply{Body: out})
 }
 
-// operate executes an operation on the leader, or on this server if it accepts a stale result.
+// operate executes op on the leader, and forwards op there if necessary. If op.Stale is set, the
+// client accepts a stale result, so this server executes op even if it is not the leader.
 func (s *Server) operate(ctx context.Context, op operation) (out []byte, err error) {
 	if op.Stale {
 		return s.operateHere(ctx, op)

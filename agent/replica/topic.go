@@ -247,9 +247,12 @@ func stepBytes(steps []step) (n int) {
 	return n
 }
 
-// differences returns the encoded differences that turn the result with the checksum have into the
-// result of v. It returns the whole result instead if it has no such differences, or if they are
-// not smaller.
+// differences returns the encoded changes that bring a subscriber's query result up to version v.
+// have is the checksum of the result that the subscriber holds now.
+//
+// It returns the whole result of v instead, as a single element, in two cases: v.steps does not
+// reach back to the subscriber's result, or the changes together are not smaller than the whole
+// result.
 func (s *Store) differences(v *version, have subscription.Sum) ([][]byte, error) {
 	if have == v.Sum {
 		return nil, nil

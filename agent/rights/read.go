@@ -62,8 +62,11 @@ func (r *Rights) authorize(v *state.View, a *caller, token string, q any) (any, 
 	return q, f, err
 }
 
-// Read is like [Rights.Authorize], but returns a filter for the result of q itself. Prefer
-// Authorize, which avoids evaluating operations that the caller may not read.
+// Read checks the query q like [Rights.Authorize], but returns no replacement query. The caller
+// evaluates q unchanged, and applies the returned filter to the result.
+//
+// Prefer Authorize. Its replacement query avoids evaluating the operations in q whose results the
+// token may not read.
 func (r *Rights) Read(v *state.View, token string, q any) (filter, error) {
 	allowed, f, err := r.Authorize(v, token, q)
 	if err != nil || allowed == q {

@@ -145,8 +145,10 @@ func (b *Balancer) follow(ctx context.Context, w *watch) {
 		if ctx.Err() != nil {
 			return
 		}
-		// After an error the index is zero, so the next query does not block. The agent may have
-		// restarted with different settings, which the index would not reflect.
+		// After an error newIndex is zero, so the next query returns at once instead of blocking.
+		// The error may mean that the agent has restarted with different settings. New settings do
+		// not change the index, so a query with the old index could block although the result has
+		// changed.
 		index = newIndex
 		if err != nil {
 			next = next.Add(retryPause/2 + rand.N(retryPause/2))

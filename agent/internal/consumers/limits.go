@@ -107,10 +107,12 @@ const (
 	// recheckTimeout is how long a server waits for the agents' fresh check results. It is below
 	// one second, after which the calling agent would try another server.
 	recheckTimeout = 750 * time.Millisecond
-	// listRounds is how many times a server asks an unresponsive agent when it only lists the
-	// consumers. passTimeout limits the duration of such a request. A request that waits for the
-	// consumers may also take this long to ask all agents once, even if its own deadline is
-	// shorter.
+	// listRounds is the maximum number of times that a server asks an unresponsive agent for its
+	// report. It applies to requests that list the consumers without waiting for them.
+	//
+	// passTimeout limits the total duration of such a listing request. It also applies to a request
+	// that waits for the consumers: even if that request's deadline is earlier, the server may take
+	// up to passTimeout to ask every agent once.
 	listRounds  = 3
 	passTimeout = 30 * time.Second
 	// viewTimeout is how long a server waits for a leader each time that it reads the instances of

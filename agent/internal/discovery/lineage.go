@@ -30,8 +30,9 @@ const (
 	// descends means that the state contains the origin's writes. Anything missing was removed or
 	// revoked.
 	descends relation = iota
-	// unrelated means that the state belongs to another cluster, which ran at the same time as the
-	// origin's. Anything missing was never there.
+	// unrelated means that the current state belongs to a different cluster, which was already
+	// running while the cluster of the origin was still alive. A missing instance or token was not
+	// removed or lost: it never existed in this different cluster.
 	unrelated
 	// restored means that an older snapshot was restored into the running cluster. An operator may
 	// have removed the missing thing on purpose.

@@ -26,9 +26,11 @@ const (
 	// another connection. Closing a frequently used connection could lose a request that is already
 	// on its way.
 	minIdle = time.Second
-	// halfCloseGrace is how long after its start a request keeps running although the client has
-	// closed its sending side. It is shorter than common client timeouts, so a request whose client
-	// has timed out and disconnected is still canceled at once.
+	// halfCloseGrace is how long a request may keep running, counted from its start, if the client
+	// closes its sending side. Such a client may still be waiting for the response. A client that
+	// times out and disconnects looks the same to the server. Common client timeouts are longer
+	// than halfCloseGrace, so by then the grace period is over, and the request is canceled at
+	// once.
 	halfCloseGrace = 500 * time.Millisecond
 	// halfCloseWindow is how soon after a write request the client must close its sending side for
 	// that to count as a half-close. The value allows for delays on a busy host. A client that

@@ -53,18 +53,21 @@ type FormerCheck struct {
 	Failed, Remains bool
 }
 
-// Predecessors decides from which former check each check of an instance inherits its result, after
-// the instance's list of checks was edited. This is needed because a default ID, such as
-// service:web:2, depends on the position in the list, and so can pass to a different check. A check
-// with an explicit ID keeps the result of that ID.
+// Predecessors decides which check results carry over when an instance's list of checks is edited.
+// A default check ID, such as service:web:2, depends on the position in the list, so after the edit
+// the same ID can belong to a different check. Predecessors therefore matches new checks to former
+// checks by their [Identity]:
 //
-// The returned map has only the checks that do not keep the result of their own ID. It maps the ID
-// of each to the ID of the former check, or to "" if the check starts with its initial status.
+//   - A check with an explicit ID keeps the result stored under that ID.
+//   - A check that matches a former check inherits the result of the former check.
+//   - A check without a match normally keeps the result stored under its ID. Changing the target of
+//     a check thus does not take a healthy instance out of discovery.
+//   - The exception is an edit that also leaves a failed former check without a match. The new
+//     check could be that failed check with a changed target, so it inherits the failure.
 //
-// A check that matches no former check normally keeps the result of its ID, so that changing a
-// check's target takes no healthy instance out of discovery. The exception is an edit after which a
-// failed check has no match. The unmatched new check may then be the failed check with another
-// target, so it inherits the failure.
+// The returned map omits the checks that keep the result stored under their own ID. For every other
+// check, it maps the check's ID to the ID of the former check whose result it inherits, or to "" if
+// the check starts with its initial status.
 func Predecessors(instance string, before []FormerCheck, after []*check.Definition) map[string]string {
 	m := newMatching(instance, before, after)
 	for _, namesakes := range m.split(func(i Identity) string { return i.Subject + i.Name }) {

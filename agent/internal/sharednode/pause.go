@@ -24,8 +24,10 @@ type removalPause struct {
 	began  atomic.Pointer[time.Time] // start of the pause; nil if there is none
 }
 
-// newRemovalPause returns the removalPause for a new leader. If this server has observed that most
-// instances are already unresponsive, the pause counts from that earlier time.
+// newRemovalPause returns the removalPause that this server uses after it has become the leader.
+// [Timers.Observe] may have found that most of the node's instances have already been unresponsive
+// for some time. The pause is then backdated by that time, so that a change of leader does not
+// restart the time limit maxRemovalPause.
 func (n *nodeTimers) newRemovalPause() *removalPause {
 	p := &removalPause{silence: newSilence(n.name), logger: n.Logger}
 	if lasted := n.silentFor(nodeEpoch{n.name, n.epoch}); lasted > 0 {

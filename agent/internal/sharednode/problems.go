@@ -52,8 +52,11 @@ func (m *Member) Problems() Problems {
 	if joinErr != nil {
 		p.Join = joinErr.Error()
 	}
-	// A server that is down may have been upgraded already. While this server is starting, its
-	// state may be too old to show that upgrade.
+	// Require also fails if a server is down and its version is unknown, unless the replicated
+	// state shows that the upgrade has finished. While this server is starting, its copy of the
+	// state may be too old to show that, although the server that is down has been upgraded. During
+	// the start, therefore, report an unfinished upgrade only if a live server is outdated, which
+	// is what MayPropose checks.
 	starting := m.cfg.Replica.Ready() != nil
 	p.AwaitsUpgrade = m.cfg.Versions.Require(state.SharedVersion) != nil && (!starting || !m.cfg.Versions.MayPropose(state.SharedVersion))
 	p.HiddenFromDNS = m.hiddenFromDNS(p.Node)

@@ -12,14 +12,19 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// The layout of a segment, a file of the log, as raft-wal writes it. Numbers are
-// little-endian.
+// A segment is one file of the Raft log. These constants describe its layout, as raft-wal writes
+// it. A segment has a header, then batches, then zeros up to the file's initial size.
 //
-//	segment  a header, then batches, then zeros up to its initial size
-//	header   [magic 4][0 3][version 1][first entry 8][ID 8][codec 8]
-//	batch    a frame for each entry, in the last batch one with an index, and a commit
-//	frame    [kind 1][0 3][length 4] and the payload, padded to a multiple of 8
-//	commit   [kind 1][0 3][CRC-32C of the batch, including the header in the first batch 4]
+// A batch has one frame for each log entry, and ends with a commit. The batch that seals
+// (completes) the segment also has an index frame before its commit.
+//
+// Each field below is shown as [content: size in bytes]. Numbers are little-endian.
+//
+//	header  [magic: 4][zeros: 3][version: 1][index of first entry: 8][segment ID: 8][codec: 8]
+//	frame   [kind: 1][zeros: 3][length: 4], then the payload, padded to a multiple of 8 bytes
+//	commit  [kind: 1][zeros: 3][checksum: 4]
+//
+// The checksum is the CRC-32C of the batch. For the first batch, it also covers the header.
 const (
 	segmentHeader = 32
 	segmentMagic  = 0x58eb6b0d

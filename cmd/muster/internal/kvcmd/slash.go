@@ -105,9 +105,12 @@ func slashHint(name string) string {
 	return fmt.Sprintf("only reads ignore a leading slash; did you mean %q?", name[1:])
 }
 
-// checkMissed returns an error if a deletion that the agent accepted missed its keys because of a
-// leading slash, and prints a warning if that cannot be determined. before is the result of
-// [matchSlash] from before the deletion.
+// checkMissed is called after the agent has accepted a deletion. Reads ignore a leading slash but
+// deletions do not, so deleting "/app" succeeds without removing the key "app". checkMissed returns
+// an error if that has happened. For a recursive purge, where it may be unable to tell, it prints a
+// warning instead.
+//
+// before is the result that [matchSlash] returned for key before the deletion.
 func (r *kvDeleteRunner) checkMissed(streams cli.Streams, keys *cli.KVClient, key string, before slashMatch) error {
 	switch {
 	case before == matchWithoutSlash && key == "/":
