@@ -20,13 +20,22 @@ func TestDeregisterFindsTheIntendedInstance(t *testing.T) {
 	for i := range 7 {
 		register(fmt.Sprint("c", i), "cache", "cache", "")
 	}
+	for i := range 6 {
+		a.Put(t, "/v1/agent/service/register", fmt.Sprintf(`{"Name": "api", "ID": "api-%d"}`, i))
+	}
+	register("c0", "mail", "m1", "")
+	register("c1", "mail", "m2", "")
+	register("other", "mail", "m3", "")
 	for id, want := range map[string]string{
 		"7f3a":  `"7f3a" is registered on the node "other": run this command there.`,
 		`a "b"`: `"a \"b\"" is registered on the node "other": run this command there.`,
 		"web":   `"web" is the name of a service. This agent has its instance "web-1".`,
 		"db":    `"db" is the name of a service. Its instance "db-1" is on the node "external", which has no agent: use PUT /v1/catalog/deregister or /v1/catalog/register.`,
-		"cache": `2 more instances match.`,
-		"none":  `not the service name.)`,
+		"cache": `"cache" is registered on the nodes "c0", "c1", "c2", "c3", "c4" and 2 more, which have no agent: use PUT /v1/catalog/deregister or /v1/catalog/register.`,
+		"api":   `"api" is the name of a service. This agent has its instances "api-0", "api-1", "api-2", "api-3", "api-4" and 1 more.`,
+		"mail": `"mail" is the name of a service. Its instances "m1" (node "c0"), "m2" (node "c1") are on other nodes, which have no agent: use PUT /v1/catalog/deregister or /v1/catalog/register.` +
+			"\n" + `Its instance "m3" is on the node "other": run this command there.`,
+		"none": `not the service name.)`,
 	} {
 		got := runLine("", "services", "deregister", "-http-addr="+a.HTTP, "-id="+id)
 		if got.Code != 1 || !strings.HasSuffix(got.Err, want+"\n") {

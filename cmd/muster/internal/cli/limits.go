@@ -37,8 +37,8 @@ const (
 	maxRedirects = 10
 )
 
-// maxAdvisedInstances is the maximum number of instances that [WithInstanceAdvice] lists. The limit
-// is needed because the same instance ID can be registered on many nodes.
+// maxAdvisedInstances is the maximum number of instances that [WithInstanceAdvice] names in one
+// sentence. The limit is needed because the same instance ID can be registered on many nodes.
 const maxAdvisedInstances = 5
 
 // maxForeignBody is the number of bytes that an error quotes from another program's response, which
