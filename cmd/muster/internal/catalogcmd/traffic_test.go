@@ -136,3 +136,19 @@ func TestTrafficAtAgentWithoutPreviews(t *testing.T) {
 		}
 	}
 }
+
+func TestWhyDescribesChangesOfTheTrafficPolicy(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t)
+	a.Put(t, "/v1/agent/service/register", `{"Name": "web", "Tags": ["v2"]}`)
+	for _, step := range []struct{ rules, want string }{
+		{`{"Tag": "v2", "Percent": 10}`, ": the traffic policy gave it 10%, "},
+		{`{"Tag": "v2", "Weight": 5}`, ": the traffic policy gave it weight 5 instead of 10%, "},
+		{`{"Tag": "v1", "Weight": 5}`, ": the traffic policy stopped giving it weight 5, "},
+	} {
+		a.Put(t, "/v1/traffic/web", `{"Weights": [`+step.rules+`]}`)
+		if got := runLine("", "why", "-all", "-http-addr="+a.HTTP, "web"); !strings.Contains(got.Out, step.want) {
+			t.Errorf("after the rule %s: got %+v, want %q", step.rules, got, step.want)
+		}
+	}
+}
