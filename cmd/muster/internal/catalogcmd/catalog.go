@@ -17,11 +17,11 @@ const instancePermissions = "service:read and node:read"
 func catalogCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "catalog",
-		Summary:  "List datacenters, nodes and services",
-		Children: []*cli.Command{datacentersCommand(), nodesCommand(), catalogServicesCommand()},
+		Summary:  "List datacenters, nodes, services and instances",
+		Children: []*cli.Command{datacentersCommand(), instancesCommand(), nodesCommand(), catalogServicesCommand()},
 		Examples: []cli.Example{
-			{Description: "List the nodes that run a service", Line: "muster catalog nodes -service=web"},
 			{Description: "List services with their tags", Line: "muster catalog services -tags"},
+			{Description: "Show where a service runs", Line: "muster catalog instances web"},
 		},
 	}
 }

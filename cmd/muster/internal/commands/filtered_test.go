@@ -15,6 +15,7 @@ func TestListsMentionACLFiltering(t *testing.T) {
 		{"members", "GET /v1/agent/members?segment=_all", "[]", `[{"Name":"a"}]`},
 		{"catalog nodes", "GET /v1/catalog/nodes", "[]", `[{"Node":"a"}]`},
 		{"catalog nodes -service=a", "GET /v1/catalog/service/a", "[]", `[{"Node":"a"}]`},
+		{"catalog instances a", "GET /v1/health/service/a", "[]", `[{"Node":{"Node":"a"},"Service":{"ID":"a"}}]`},
 		{"catalog services -format=json", "GET /v1/catalog/services", "{}", `{"a":[]}`},
 	} {
 		for _, c := range []struct {

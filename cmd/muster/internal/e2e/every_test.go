@@ -71,6 +71,7 @@ var usable = map[string]string{
 	"bridge read":                   "spring",
 	"bridge set":                    "-format=curator -path=/services spring",
 	"catalog datacenters":           "reads",
+	"catalog instances":             "reads consul",
 	"catalog nodes":                 "reads",
 	"catalog services":              "reads",
 	"completion":                    "reads bash",

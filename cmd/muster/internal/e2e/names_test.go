@@ -149,6 +149,7 @@ func TestE2EServicesAreLiteral(t *testing.T) {
 	for _, name := range oddNames {
 		muster("service "+name, "catalog services", "-node=node "+name)
 		muster("node "+name, "catalog nodes", "-service=service "+name)
+		muster("node "+name, "catalog instances", "service "+name)
 		muster("service "+name, "why", "service "+name)
 	}
 }

@@ -1,0 +1,173 @@
+package catalogcmd
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health"
+)
+
+func instancesCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "instances",
+		Summary:   "List the instances of a service",
+		Arguments: "SERVICE",
+		MinArgs:   1,
+		MaxArgs:   1,
+		Details: `The status is the worst status among the checks of the instance and of its node. An
+instance that was taken out of service has the status "maintenance" or "drained".
+
+The weight is the one that applies now, after the instance's status and the service's
+traffic policy. It is 0 for an instance that service discovery excludes. To see the
+resulting shares of the traffic, use "muster traffic show".
+
+Exits with 0 if no instance matches or the service is unknown, with a notice on standard
+error.`,
+		Examples: []cli.Example{
+			{Description: "Show where a service runs", Line: "muster catalog instances web"},
+			{Description: "List the healthy instances that have a tag", Line: "muster catalog instances -passing -tag=v2 web"},
+			{Description: "Select instances by their metadata", Line: "muster catalog instances -filter='Service.Meta.env == prod' web"},
+		},
+		New: func() cli.Runner { return &instancesRunner{} },
+	}
+}
+
+type instancesRunner struct {
+	connection cli.Connection
+	tags       cli.ListFlag
+	passing    bool
+	filter     string
+	format     cli.Format
+}
+
+// listedInstance is one entry in the response of /v1/health/service, including the fields that the
+// client library lacks.
+type listedInstance struct {
+	api.ServiceEntry
+	// Drained is true if a drain or a traffic policy excludes the instance. FailOpen is true if the
+	// policy ignores failing checks, because too few instances of the service are healthy.
+	Drained, FailOpen bool `json:",omitempty"`
+}
+
+func (r *instancesRunner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.connection.DefineServer(flags)
+	flags.Var(&r.tags, "tag", "List only instances with this `tag`. If the flag is repeated, an instance must have all the tags.")
+	flags.BoolVar(&r.passing, "passing", false, "List only the instances that clients get when they ask the HTTP API for passing instances.")
+	flags.StringVar(&r.filter, "filter", "", "A filter `expression`, @FILE to read it from a file, or - for standard input.")
+	r.format.Define(flags)
+}
+
+func (r *instancesRunner) Run(streams cli.Streams, args []string) error {
+	service := args[0]
+	filter, err := cli.ReadData(r.filter, streams.In)
+	if err != nil {
+		return err
+	}
+	selectors := url.Values{}
+	for _, tag := range r.tags {
+		selectors.Add("tag", tag)
+	}
+	if r.passing {
+		selectors.Set("passing", "true")
+	}
+	if len(filter) > 0 {
+		selectors.Set("filter", string(filter))
+	}
+	hasSelectors := len(selectors) > 0
+	instances, err := r.fetch(service, selectors)
+	if err != nil {
+		return err
+	}
+	registered := instances
+	if len(instances) == 0 && hasSelectors {
+		// Only a request without selectors shows whether the service exists.
+		if registered, err = r.fetch(service, url.Values{}); err != nil {
+			return err
+		}
+	}
+	switch {
+	case len(registered) == 0:
+		fmt.Fprintf(streams.Err, "The service %q is unknown: no instance of it was found.\n", service)
+	case len(instances) == 0:
+		fmt.Fprintf(streams.Err, "No instance of %q matches. To list all its instances, omit -tag, -passing and -filter.\n", service)
+	}
+	// This notice must precede the search for a similar name, whose results ACLs can also filter.
+	r.connection.HintFiltered(streams.Err, len(registered), instancePermissions)
+	if len(registered) == 0 {
+		printSuggestion(streams.Err, similarService(&r.connection, service))
+	}
+	if r.format == cli.FormatJSON {
+		return cli.PrintJSON(streams.Out, cli.NonNil(instances))
+	}
+	if len(instances) > 0 {
+		printInstances(streams.Out, instances)
+	}
+	return nil
+}
+
+// fetch returns the instances of a service that the query parameters select.
+func (r *instancesRunner) fetch(service string, parameters url.Values) ([]listedInstance, error) {
+	config, err := r.connection.Config()
+	if err != nil {
+		return nil, err
+	}
+	if r.connection.Stale {
+		parameters.Set("stale", "")
+	}
+	var instances []listedInstance
+	err = r.connection.CallJSON(config, http.MethodGet, "/v1/health/service/"+url.PathEscape(service), parameters, nil, &instances)
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the instances of %q: %w", service, err)
+	}
+	return instances, nil
+}
+
+func printInstances(w io.Writer, instances []listedInstance) {
+	rows := [][]string{{"Node", "ID", "Address", "Status", "Weight", "Tags"}}
+	for _, in := range instances {
+		status, weight := in.statusAndWeight()
+		rows = append(rows, []string{in.Node.Node, in.Service.ID, in.address(), status, strconv.Itoa(weight), strings.Join(in.Service.Tags, ",")})
+	}
+	cli.PrintTable(w, rows, cli.TableGap)
+}
+
+// address returns the instance's socket path, or its address and port. An instance without an
+// address of its own has the address of its node.
+func (in *listedInstance) address() string {
+	return cmp.Or(in.Service.SocketPath, hostPort(cmp.Or(in.Service.Address, in.Node.Address), in.Service.Port))
+}
+
+// statusAndWeight returns the instance's status, and the weight that applies with that status. The
+// weight of an unavailable instance is 0.
+func (in *listedInstance) statusAndWeight() (string, int) {
+	entry := health.Entry{
+		Service:    &catalog.Service{Weights: catalog.Weights(in.Service.Weights)},
+		Reweighted: in.Drained,
+		FailOpen:   in.FailOpen,
+	}
+	for _, check := range in.Checks {
+		entry.Checks = append(entry.Checks, &health.Check{Status: health.Status(check.Status)})
+	}
+	weight, _ := entry.Weight(false)
+	switch worst := entry.Worst(); {
+	case in.Drained: // comes first, because a drain also adds a check with the ID of maintenance mode
+		return "drained", weight
+	case in.Checks.AggregatedStatus() == api.HealthMaint:
+		return api.HealthMaint, weight
+	case in.FailOpen && worst != health.Passing:
+		return string(worst) + ", fails open", weight
+	default:
+		return string(worst), weight
+	}
+}
