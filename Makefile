@@ -197,7 +197,7 @@ limits:
 
 ## docs: regenerate the API, CLI and configuration references
 docs:
-	go test -count=1 -run Reference ./api ./agent/config ./cmd/muster/internal/commands -update
+	go test -count=1 -run Reference ./api ./agent/config ./agent/telemetry ./cmd/muster/internal/commands -update
 	go test -count=1 -run Reference ./api/internal/integration -update
 
 ## screenshot: regenerate the pictures of the Web UI; requires Chromium

@@ -1,5 +1,7 @@
 package telemetry
 
+import "strings"
+
 // catalogNames maps the routes of the catalog API to the names that they have in the client.api.*
 // and client.rpc.error.* counters.
 var catalogNames = map[string]string{
@@ -18,6 +20,7 @@ var catalogNames = map[string]string{
 func catalogCounts() []metric {
 	var rows []metric
 	for path, name := range catalogNames {
+		path = strings.Replace(path, "/_", "/NAME", 1)
 		rows = append(rows,
 			metric{"client.api." + name, counter, node, "HTTP requests to " + path + "."},
 			metric{"client.api.success." + name, counter, node, "HTTP requests to " + path + " that succeeded."},

@@ -9,9 +9,9 @@ func protocolMetrics(name, title string) []metric {
 		{prefix + ".request", timer, labelled, "Duration of " + title + " requests by operation."},
 		{prefix + ".errors", counter, labelled, "Failed " + title + " requests by operation."},
 		{prefix + ".connections", gauge, labelled, "Open " + title + " client connections."},
-		{prefix + ".rejected_connections", counter, labelled, "Connections to the " + title + " port that were closed because of the per-client limit, an unfinished upgrade or unreachable servers."},
+		{prefix + ".rejected_connections", counter, labelled, "Connections to the " + title + " port that the agent closed at once. The causes are the per-client connection limit, an unfinished upgrade and unreachable servers."},
 		{prefix + ".store_bytes", gauge, labelled, "Bytes that count against the quota of the " + title + " store."},
-		{prefix + ".quota_bytes", gauge, labelled, "This server's " + name + ".quota_bytes."},
+		{prefix + ".quota_bytes", gauge, labelled, "The value of this server's setting " + name + ".quota_bytes."},
 	}
 }
 
@@ -43,8 +43,8 @@ var memoryMetrics = []metric{
 	{"muster.memory.client_limit_bytes", gauge, labelled, "Memory available for connections, streams, watches and blocking queries."},
 	{"muster.memory.registration_bytes", gauge, labelled, "Estimated memory of the services and checks that are registered at this agent."},
 	{"muster.memory.registration_limit_bytes", gauge, labelled, "Memory available for the services and checks of this agent."},
-	{"muster.memory.refused", counter, labelled, "Requests, responses, connections, streams and registrations that found no memory."},
-	{"muster.memory.aborted", counter, labelled, "Large transfers that were ended because their slow clients held memory that was needed."},
+	{"muster.memory.refused", counter, labelled, "Requests, responses, connections, streams and registrations that the agent refused for lack of memory."},
+	{"muster.memory.aborted", counter, labelled, "Large transfers to or from slow clients that the agent ended, because other requests needed their memory."},
 }
 
 var auditMetrics = []metric{
@@ -64,7 +64,7 @@ var sharedMetrics = []metric{
 	{"muster.shared.members", gauge, labelled, "Servers that currently run the shared node's checks."},
 	{"muster.shared.checks_running", gauge, labelled, "Checks of the shared node that this server runs."},
 	{"muster.shared.reports", counter, labelled, "Check results and TTL updates reported for the shared node."},
-	{"muster.shared.takeovers", counter, labelled, "Checks taken over from a member that could not reach their targets."},
+	{"muster.shared.takeovers", counter, labelled, "Checks of the shared node that this server took over from another server, which could not reach their targets."},
 }
 
 // ProtocolRequests returns a function that records one request to a front end. name is "etcd" or
