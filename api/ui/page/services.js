@@ -3,6 +3,7 @@
 import { isLoggedOut, name as escape } from './agent.js';
 import { Drain, useDrainVersion } from './drains.js';
 import { Consumers } from './consumers.js';
+import { DNSNames } from './dns.js';
 import { Exclusion, Failure, useFailingSince } from './failures.js';
 import { Health, byHealth, order, statusOf } from './health.js';
 import { html, useMemo, useState } from './html.js';
@@ -88,6 +89,7 @@ function Service({ name, wanted }) {
     <${Problem} error=${live.error} />`;
   if (entries.length === 0 && isLoggedOut()) return head;
   return html`${head}
+    ${entries.length > 0 && html`<${DNSNames} service=${name} />`}
     <${Traffic} traffic=${traffic} entries=${entries} shares=${shares} version=${live.index} />
     ${(entries.length > 10 || search) && html`<input class="narrow" placeholder="Filter instances" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
     ${shown.length > 0 && html`<div class="headings" aria-hidden="true"><span>Instance</span><span>Node and tags</span><span>Address</span><span>Traffic</span></div>`}
