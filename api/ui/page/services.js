@@ -6,11 +6,11 @@ import { Consumers } from './consumers.js';
 import { DNSNames } from './dns.js';
 import { Exclusion, Failure, useFailingSince } from './failures.js';
 import { Health, byHealth, order, statusOf } from './health.js';
-import { html, useMemo, useState } from './html.js';
+import { html, useEffect, useMemo, useState } from './html.js';
 import { moment, useLive, usePaced, useRead } from './live.js';
 import { Overview } from './overview.js';
 import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, codes, matches, missing, none, pairs, useNarrow } from './parts.js';
-import { link, urlFilter } from './route.js';
+import { go, link, urlFilter } from './route.js';
 import { count, serviceLabel, short } from './words.js';
 import { Reasons } from './reasons.js';
 import { SharedBadge, isShared } from './shared.js';
@@ -54,7 +54,7 @@ export function Services({ name, query, home, summary }) {
     ${!summary.value && !summary.error && html`<p class="empty">Loading…</p>`}
     ${summary.value && !shown.length && html`<p class="empty">${found.busy ? 'Searching…' : rows.length ? 'No matching services.' : none('services', summary)}</p>`}
     <${Problem} error=${summary.error || found.error} />`;
-  return html`<${Split} open=${open} list=${list}>${name ? html`<${Service} key=${name} name=${name} wanted=${query.get('instance')} />` : (open || !narrow) && html`<${Overview} />`}<//>`;
+  return html`<${Split} open=${open} list=${list}>${name ? html`<${Service} key=${name} name=${name} query=${query} />` : (open || !narrow) && html`<${Overview} />`}<//>`;
 }
 
 // entryStatus is the worst status of an instance's own checks. A drained instance is not shown as passing.
@@ -65,10 +65,16 @@ const shownTags = 4;
 const Tags = ({ of: tags }) => html`${tags.slice(0, shownTags).map((tag) => html` <span class="badge tag">${short(tag, 40)}</span>`)}
   ${tags.length > shownTags && ` and ${tags.length - shownTags} more`}`;
 
-function Service({ name, wanted }) {
+// expandedKeys returns the keys of the instances that the URL's "instance" parameters name. Without
+// such a parameter, a service's only instance is expanded.
+function expandedKeys(entries, query) {
+  if (!query.has('instance')) return entries.length === 1 ? [entries[0].key] : [];
+  return query.getAll('instance').filter(Boolean);
+}
+
+function Service({ name, query }) {
   const live = useLive(`/v1/health/service/${escape(name)}`);
   const traffic = useTraffic(name);
-  const [opened, open] = useState({});
   const [search, find] = urlFilter('instances');
   const [most, more] = useState(shownAtOnce);
   const entries = useMemo(() => (live.value || []).map((e) => ({ ...e, key: `${e.Node.Node}/${e.Service.ID}`, status: entryStatus(e) }))
@@ -76,9 +82,19 @@ function Service({ name, wanted }) {
   const { value: shares } = useRead(live.value && `/v1/shares/${escape(name)}`, live.index);
   const shareOf = useMemo(() => new Map(shares?.Instances.map((s) => [`${s.Node}/${s.ServiceID}`, s])), [shares]);
   const shown = entries.filter((e) => matches(search, e.key, zoneOf(e) || '', searchText(e.Service, e.Node)));
-  const linked = shown.findIndex((e) => e.key === wanted);
-  if (linked >= most) shown.unshift(...shown.splice(linked, 1));
-  const isOpen = (e) => opened[e.key] ?? (wanted ? e.key === wanted : entries.length === 1);
+  const expanded = expandedKeys(entries, query);
+  const isOpen = (e) => expanded.includes(e.key);
+  const toggle = (e) => {
+    const keys = isOpen(e) ? expanded.filter((key) => key !== e.key) : [...expanded, e.key];
+    const next = new URLSearchParams(query);
+    next.delete('instance');
+    keys.forEach((key) => next.append('instance', key));
+    if (keys.length === 0 && entries.length === 1) next.set('instance', ''); // or the only instance would stay expanded
+    go(link('services', name, next));
+  };
+  useEffect(() => { // a link can name an instance far down the list
+    if (query.has('instance')) document.querySelector('.instance[aria-expanded="true"]')?.scrollIntoView({ block: 'center' });
+  }, [entries.length > 0]);
   const causes = `${useDrainVersion(entries)} ${traffic.policy?.ModifyIndex}`;
   const since = useFailingSince(name, entries);
   const available = entries.filter((e) => e.status === 'passing' || (e.status === 'warning' && !e.Drained && !shares?.OnlyPassing)).length;
@@ -93,8 +109,8 @@ function Service({ name, wanted }) {
     <${Traffic} traffic=${traffic} entries=${entries} shares=${shares} version=${live.index} />
     ${(entries.length > 10 || search) && html`<input class="narrow" placeholder="Filter instances" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
     ${shown.length > 0 && html`<div class="headings" aria-hidden="true"><span>Instance</span><span>Node and tags</span><span>Address</span><span>Traffic</span></div>`}
-    <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((e) => html`<li key=${e.key} class="drainable">
-      <button type="button" class="instance weighted" aria-expanded=${isOpen(e)} onClick=${() => open({ ...opened, [e.key]: !isOpen(e) })}>
+    <ul class="instances" aria-label="Instances">${shown.filter((e, i) => i < most || isOpen(e)).map((e) => html`<li key=${e.key} class="drainable">
+      <button type="button" class="instance weighted" aria-expanded=${isOpen(e)} onClick=${() => toggle(e)}>
         <${Status} is=${e.status} quiet /><span class="name">${e.Service.ID}</span><span class="where">${e.Node.Node}${zoneOf(e) && html` <span class="zone">· zone ${zoneOf(e)}</span>`}
           <${Tags} of=${ownTags(e.Service, traffic.policy)} /></span>
         <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${shareOf.get(e.key)} policy=${traffic.policy} />
