@@ -14,14 +14,14 @@ const interval = (shared, nodes) => 1000 * (shared ? shared.RefreshSeconds || 30
 
 // useDoctor returns the doctor's latest report, and a function that requests a new one. No report
 // is available for a past point in time, without operator:read, or from an agent that lacks the
-// endpoint.
-export function useDoctor(nodes = 0) {
+// endpoint. If wanted is false, useDoctor sends no request.
+export function useDoctor(nodes = 0, wanted = true) {
   const { at } = useHeard(moment);
   const [round, set] = useState({ fresh: false });
   const path = '/v1/operator/doctor';
-  const { value, error, version, received } = useRead(!at && path, round,
+  const { value, error, version, received } = useRead(wanted && !at && path, round,
     async (signal) => ({ ...await read(round.fresh ? path : `${path}?recent`, { signal }), received: Date.now() }));
-  const offered = !at && error?.status !== 403 && error?.status !== 404;
+  const offered = wanted && !at && error?.status !== 403 && error?.status !== 404;
   const pending = version !== round;
   useEffect(() => {
     if (!offered || pending) return undefined;
