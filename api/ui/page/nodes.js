@@ -26,11 +26,18 @@ function useLabels(wanted, index) {
   return { of: useMemo(() => new Map(value?.map((n) => [n.Node, labelsOf(n)])), [value]), error, busy: wanted && !value && !error };
 }
 
+const worse = (a = 'passing', b = 'passing') => (order[b] < order[a] ? b : a);
+
 function rowOf(node, sharedNodes) {
   const shared = sharedNodes?.find((s) => s.Name === node.Name);
   const members = shared && !moment.at && (shared.Members || []); // the members of a shared node are unknown for a past point in time
-  return { ...node, key: node.Name, shared, members, Status: members?.length === 0 ? 'critical' : node.Status };
+  const status = worse(node.Status, node.Available < total(node) ? 'warning' : 'passing');
+  return { ...node, key: node.Name, shared, members, Status: members?.length === 0 ? 'critical' : status };
 }
+
+// Tally counts a node's instances. If some are unavailable, it also counts the available ones.
+const Tally = ({ of: node }) => html`<span class="tally">${node.Available < total(node)
+  ? html`<b>${node.Available}</b> of ${total(node)}<span class="unseen"> available</span>` : count(total(node), 'instance')}</span>`;
 
 export function Nodes({ name, query, summary, own }) {
   const drains = useDrains();
@@ -49,7 +56,7 @@ export function Nodes({ name, query, summary, own }) {
       ${drains.all?.length > 0 && html`<a class="button" href=${link('nodes', '', { drains: '' })}>Drains ${drains.all.length}</a>`}<//>
     <${Rows} rows=${shown} current=${name} label="Nodes" href=${(r) => link('nodes', r.Name)} draw=${(r) => html`
       <${Status} is=${r.Status} quiet /><span class="fit"><span class="name" title=${r.Name}>${r.Name}</span>${r.shared ? html`<${SharedBadge} />` : html`<code class="tags">${r.Address}</code>`}</span>
-      ${drains.find({ Node: r.Name }) && html`<${DrainedBadge} />`}<span class="tally">${count(total(r), 'instance')}</span>`} />
+      ${drains.find({ Node: r.Name }) && html`<${DrainedBadge} />`}<${Tally} of=${r} />`} />
     ${!summary.value && !summary.error && html`<p class="empty">Loading…</p>`}
     ${summary.value && !shown.length && html`<p class="empty">${labels.busy ? 'Searching…' : rows.length ? 'No matching nodes.' : none('nodes', summary)}</p>`}
     <${Problem} error=${summary.error || labels.error} />`;
@@ -78,8 +85,6 @@ function Node({ name, row, own: asked, index, drain }) {
         <h2>Node checks</h2><${Checked} checks=${own} />`}
       <${Instances} node=${node} of=${instances} />`}`;
 }
-
-const worse = (a = 'passing', b = 'passing') => (order[b] < order[a] ? b : a);
 
 // instancesOf returns a node's instances, failing ones first. A drained instance is neither failing nor passing.
 function instancesOf(detail, checks) {
