@@ -1,6 +1,6 @@
 // The node list, sorted by health, and the node detail view.
 
-import { name as escape } from './agent.js';
+import { name as escape, remote } from './agent.js';
 import { NodeActions } from './actions.js';
 import { DrainedBadge, Drains, NodeDrain, useDrains } from './drains.js';
 import { Failure } from './failures.js';
@@ -11,7 +11,7 @@ import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, matc
 import { link, urlFilter } from './route.js';
 import { Checked, place, searchText, shownAtOnce } from './services.js';
 import { Members, SharedBadge, isShared } from './shared.js';
-import { count } from './words.js';
+import { count, useNow } from './words.js';
 
 const reloadedPerSecond = 2000; // instances per second; a node's page reloads all its instances after each change
 
@@ -64,6 +64,19 @@ export function Nodes({ name, query, summary, own }) {
     : listsDrains ? html`<${Drains} drains=${drains} />` : rows.length > 0 && html`<p class="empty">${count(rows.length, 'node')}. Select one to see its checks and services.</p>`}<//>`;
 }
 
+const roles = new Map([['consul', 'Server'], ['node', 'Client agent']]);
+
+const agentPause = 10_000; // milliseconds between reads of a node's gossip tags
+
+// useAgentTags returns the gossip tags of a node's agent, which hold its role and Muster version.
+// It returns an empty object if the node has no agent, or if the connected agent does not know the
+// tags. That agent knows only the current tags, and of other datacenters it knows only the servers.
+function useAgentTags(node) {
+  const query = node?.ID && !moment.at && new URLSearchParams({ filter: `Tags.id == ${JSON.stringify(node.ID)}`, ...(remote && { wan: 1 }) });
+  const { value } = useRead(query && `/v1/agent/members?${query}`, useNow(agentPause));
+  return value?.find((m) => m.Name === (remote ? `${node.Node}.${remote}` : node.Node))?.Tags || {};
+}
+
 function Node({ name, row, own: asked, index, drain }) {
   const version = `${moment.at} ${usePaced(index, row ? (1000 * total(row)) / reloadedPerSecond : 0)}`;
   const checks = useRead(`/v1/health/node/${escape(name)}?stale`, version);
@@ -71,6 +84,7 @@ function Node({ name, row, own: asked, index, drain }) {
   const own = (checks.value || []).filter((c) => !c.ServiceID);
   const node = detail.value?.Node;
   const shared = node && isShared(node);
+  const tags = useAgentTags(node);
   const instances = useMemo(() => instancesOf(detail.value, checks.value), [detail.value, checks.value]);
   return html`<${Head} view="nodes" kind="Node" name=${name}>${detail.value !== undefined && !node && html`<p class="quiet">${missing('node', 'Node not found.')}</p>`}
       ${shared && html`<p class="quiet"><${SharedBadge} /> Holds the services that are registered over HTTP at its members.</p>`}<//>
@@ -80,8 +94,8 @@ function Node({ name, row, own: asked, index, drain }) {
     ${node && html`
       ${!moment.at && html`<${NodeActions} node=${node.Node} own=${asked} checks=${own} drain=${drain} shared=${shared} empty=${instances.length === 0} />`}
       ${shared ? row?.members && html`<${Members} of=${row.members} />` : html`
-        <${Facts} of=${[['Address', html`<code>${node.Address}</code>`], ['Region', node.Locality?.Region], ['Zone', node.Locality?.Zone],
-    ['ID', node.ID && html`<code>${node.ID}</code>`], ['Metadata', pairs(node.Meta)]]} />
+        <${Facts} of=${[['Address', html`<code>${node.Address}</code>`], ['Role', roles.get(tags.role)], ['Muster version', tags.muster_version],
+    ['Region', node.Locality?.Region], ['Zone', node.Locality?.Zone], ['ID', node.ID && html`<code>${node.ID}</code>`], ['Metadata', pairs(node.Meta)]]} />
         <h2>Node checks</h2><${Checked} checks=${own} />`}
       <${Instances} node=${node} of=${instances} />`}`;
 }
