@@ -41,6 +41,12 @@ func usePageWithDatacenters(t *testing.T, b *browser) {
 		b.open("#/servers")
 		b.until(`one('h1', '1 server') && !one('h2', 'This agent')`)
 	})
+	b.run(t, "DNS names and node facts follow the selector", func(*testing.T) {
+		b.open("#/services/web")
+		b.expectDNSNames(local, "web.service.dc2.consul", "web.weighted.dc2.consul")
+		b.open("#/nodes/s1")
+		b.until(`one('.facts', 'RoleServer') && one('.facts', 'Muster version')`)
+	})
 	b.run(t, "writes go to the selected datacenter", func(t *testing.T) {
 		b.open("#/nodes/external")
 		b.click(".buttons button", "Deregister")

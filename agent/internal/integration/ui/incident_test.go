@@ -84,5 +84,6 @@ func readIncident(t *testing.T, b *browser) {
 	b.open("#/services/checkout")
 	b.until(`one('.failure', 'Node app-7 has been down for') && one('.share', ' 5%') && one('.rows a', 'checkout').querySelector('.badge')`)
 	b.until(`one('.head', 'instances available') && !one('.rows a', 'checkout').querySelector('.tags').textContent.includes('canary')`)
+	b.expectTexts(".dns code", "checkout.service.consul", "checkout.weighted.consul")
 	b.screenshot("web-ui-service.png")
 }
