@@ -24,7 +24,7 @@ type Flags struct {
 // command line.
 func RegisterFlags(fs *flag.FlagSet) *Flags {
 	f := &Flags{values: File{}}
-	fs.BoolVar(&f.dev, "dev", false, "run an in-memory development server on the loopback address; with a join address, it waits to join that cluster")
+	fs.BoolVar(&f.dev, "dev", false, "run an in-memory development server on the loopback address; if you also give an address to join, the server waits to join that cluster instead of starting its own")
 	addFile := func(name string) func(string) error {
 		return func(path string) error {
 			f.files, f.named = append(f.files, path), append(f.named, "-"+name)

@@ -13,17 +13,17 @@ var (
 var protocolKeys = slices.Concat(
 	sharedProtocolKeys("etcd", "etcd", "2379"),
 	[]Key{
-		{Path: "etcd.max_txn_ops", Type: Int, Range: &Range{1, 1 << 16}, Usage: "maximum number of comparisons, or of operations in each branch, of a transaction"},
+		{Path: "etcd.max_txn_ops", Type: Int, Range: &Range{1, 1 << 16}, Usage: "maximum number of comparisons in an etcd transaction. The same limit applies to the operations in each of its branches"},
 		{Path: "etcd.advertise_client_urls", Type: Strings, Usage: "URLs of this server in etcd's member list; defaults to its listen address"},
-		{Path: "etcd.auto_compaction", Type: String, Usage: "when the leader discards old revisions: `quota` when the store nears its quota, a retention period such as `1h`, or `off`"},
+		{Path: "etcd.auto_compaction", Type: String, Usage: "when the leader discards old revisions of etcd keys. `quota` discards them when the store nears its quota, a duration such as `1h` keeps them for that long, and `off` disables automatic compaction"},
 		{Path: "etcd.progress_notify_interval", Type: Duration, Usage: "interval between progress notifications on idle watches that request them"},
 	},
 	sharedProtocolKeys("zookeeper", "ZooKeeper", "2181"),
 	[]Key{
 		{Path: "zookeeper.sasl_users", Type: StringMap, Secret: true, Reloadable: true, Usage: "passwords by user name, for SASL with DIGEST-MD5"},
-		{Path: "zookeeper.sasl_tokens", Type: StringMap, Reloadable: true, Usage: "token accessor IDs by SASL user name"},
+		{Path: "zookeeper.sasl_tokens", Type: StringMap, Reloadable: true, Usage: "map from a SASL user name to the accessor ID of an ACL token. A client that logs in as that user gets that token's permissions"},
 		{Path: "zookeeper.min_session_timeout", Type: Duration, Usage: "shortest session timeout that a client can negotiate"},
-		{Path: "zookeeper.container_check_interval", Type: Duration, Usage: "interval between searches for empty containers, which are deleted if the next search finds them unchanged"},
+		{Path: "zookeeper.container_check_interval", Type: Duration, Usage: "interval between scans for container znodes that have no children. Such a znode is deleted if the next scan finds it unchanged"},
 		{Path: "zookeeper.max_session_timeout", Type: Duration, Usage: "longest session timeout that a client can negotiate"},
 	},
 	portKeys("xds", "xDS", "8510", ""),
@@ -31,12 +31,12 @@ var protocolKeys = slices.Concat(
 
 // sharedProtocolKeys returns the keys that the etcd and ZooKeeper front ends both have.
 func sharedProtocolKeys(name, title, usualPort string) []Key {
-	return append(portKeys(name, title, usualPort, "; a client agent then relays only to servers that require it"),
+	return append(portKeys(name, title, usualPort, ". On a client agent, which relays these connections to a server, this also restricts relaying to servers that require TLS"),
 		Key{Path: "acl.tokens." + name, Type: String, Secret: true, Reloadable: true, Usage: "token that a server uses for " + title + " clients without credentials; defaults to the anonymous token"},
 		Key{Path: name, Type: Object},
-		Key{Path: name + ".quota_bytes", Type: Int, Range: quotaRange, Usage: "memory quota of the " + title + " store; the leader's value applies"},
-		Key{Path: name + ".max_request_bytes", Type: Int, Range: requestRange, Usage: "maximum size of a request"},
-		Key{Path: name + ".certificate_tokens", Type: StringMap, Reloadable: true, Usage: "token accessor IDs by the common name of a verified client certificate"},
+		Key{Path: name + ".quota_bytes", Type: Int, Range: quotaRange, Usage: "memory quota of the " + title + " store, in bytes. If the servers have different values, the leader's value applies"},
+		Key{Path: name + ".max_request_bytes", Type: Int, Range: requestRange, Usage: "maximum size of one " + title + " request, in bytes"},
+		Key{Path: name + ".certificate_tokens", Type: StringMap, Reloadable: true, Usage: "map from the common name of a verified client certificate to the accessor ID of an ACL token. A client with that certificate gets that token's permissions"},
 	)
 }
 

@@ -11,7 +11,7 @@ var tlsKeys = []Key{
 	{Path: "tls.defaults.key_file", Type: String, Usage: "PEM file of the certificate's private key", Reloadable: true},
 	{Path: "tls.defaults.verify_incoming", Type: Bool, Usage: "require a client certificate signed by a trusted CA (mutual TLS, mTLS)", Reloadable: true},
 	{Path: "tls.defaults.verify_outgoing", Type: Bool, Usage: "require TLS and a certificate signed by a trusted CA when connecting to servers", Reloadable: true},
-	{Path: "tls.defaults.verify_server_hostname", Type: Bool, Usage: "implies `verify_outgoing`, and requires the name `server.DATACENTER.DOMAIN` in a server's certificate, including when it connects to other servers", Reloadable: true},
+	{Path: "tls.defaults.verify_server_hostname", Type: Bool, Usage: "require the name `server.DATACENTER.DOMAIN` in a server's certificate. The name is also required when one server connects to another. This setting implies `verify_outgoing`", Reloadable: true},
 	{Path: "tls.defaults.tls_min_version", Type: String, Usage: "minimum TLS version; `TLS_AUTO` means TLS 1.2", OneOf: tlsVersions, Reloadable: true},
 	{Path: "tls.defaults.tls_cipher_suites", Type: String, Usage: "comma-separated IANA names of cipher suites for TLS 1.2 and earlier; defaults to Go's secure suites", Reloadable: true},
 	{Path: "tls.internal_rpc", Type: Object},
@@ -47,8 +47,8 @@ var tlsKeys = []Key{
 	{Path: "auto_encrypt", Type: Object},
 	{Path: "auto_encrypt.tls", Type: Bool, Usage: "on a client agent, obtain a certificate from the servers; requires `ca_file` or `ca_path`, and implies `verify_outgoing`"},
 	{Path: "auto_encrypt.allow_tls", Type: Bool, Usage: "on a server, issue certificates to client agents and accept them on the server port"},
-	{Path: "auto_encrypt.dns_san", Type: Strings, Usage: "additional DNS names for the requested certificate"},
-	{Path: "auto_encrypt.ip_san", Type: Strings, Usage: "additional IP addresses for the requested certificate"},
+	{Path: "auto_encrypt.dns_san", Type: Strings, Usage: "additional DNS names for the certificate that a client agent requests from the servers"},
+	{Path: "auto_encrypt.ip_san", Type: Strings, Usage: "additional IP addresses for the certificate that a client agent requests from the servers"},
 
 	// Deprecated top-level aliases.
 	{Path: "ca_file", Type: String, New: "tls.defaults.ca_file", Reloadable: true},

@@ -112,12 +112,13 @@ func reference(t *testing.T) string {
 		page += "\n## " + section.title + "\n\n" + header("Key", "Type", "Default", "Flag", "Reload", "Description") + supported[section.title]
 	}
 	page += "\n## Aliases and deprecated keys\n\n" + header("Key", "Flag", "Current name") + aliases +
-		"\n## Unsupported keys\n\nThese Consul keys have no effect, for the reason above each table. " +
-		"Unless the value leaves the feature disabled, the agent logs a warning, or refuses to start where the reason says so.\n"
+		"\n## Unsupported keys\n\nMuster recognizes these Consul keys, but they have no effect. The line above each table gives the reason. " +
+		"If you set such a key, the agent logs a warning, unless that line says that the key is ignored silently or that the agent refuses to start. " +
+		"A value that leaves the feature disabled causes neither a warning nor an error.\n"
 	for _, reason := range slices.Sorted(maps.Keys(unsupported)) {
 		page += "\n**" + reason + "**\n\n" + header("Key", "Type", "Flag") + unsupported[reason]
 	}
-	return page + "\n## Removed keys\n\nThese keys are errors, as they are in Consul.\n\n" + header("Key", "Removed in Consul", "Migration") + removed
+	return page + "\n## Removed keys\n\nConsul has removed these keys. Like Consul, Muster rejects a configuration that contains one of them.\n\n" + header("Key", "Removed in Consul", "Migration") + removed
 }
 
 func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] + "." }
@@ -172,7 +173,10 @@ func (k *Key) reloadText() string {
 func (k *Key) description() string {
 	switch {
 	case k.Of != "":
-		return "Takes the `" + k.Of + ".*` keys."
+		if k.Type == Objects {
+			return "A list of " + k.Of + " definitions. Each has the `" + k.Of + ".*` keys on this page."
+		}
+		return "One " + k.Of + " definition, which has the `" + k.Of + ".*` keys on this page."
 	case k.Flag != "": // backquotes mark the placeholder of the flag
 		return sentence(strings.NewReplacer("`", "", "may be repeated", "the flag may be repeated").Replace(k.Usage))
 	}
@@ -188,9 +192,9 @@ func (k *Key) supportText() string {
 	case Enterprise:
 		return "Consul Enterprise feature"
 	case Refused:
-		return "the agent refuses to start: " + k.Note
+		return "the agent refuses to start if you enable this feature: " + k.Note
 	}
-	return "not needed; ignored without a warning"
+	return "Muster does not need these keys, and ignores them without a warning"
 }
 
 // Every default is a valid value of its key, so copying the defaults into a file changes nothing.

@@ -94,6 +94,7 @@ func (e *endpoint) markdown() string {
 		text += "- [Common parameters](#common-parameters): " + strings.Join(features, ", ") + "\n"
 	}
 	return text + table("Parameter", e.directives["@param"]) + table("Body field", e.directives["@field"]) +
+		table("Response field", e.directives["@result"]) +
 		"\n```http\n" + e.request + "\n```\n```http\n" + e.response + "\n```"
 }
 

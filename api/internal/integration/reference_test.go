@@ -36,6 +36,7 @@ const (
 //	@supports WORD...       blocking, hash, stream, consistency, or a common parameter
 //	@param NAMES: TEXT      query parameters
 //	@field NAMES: TEXT      fields of the body
+//	@result NAMES: TEXT     fields of the response that need an explanation
 //	@example PATH [BODY]    defaults to the path of the heading
 //	@token TOKEN            the example's token, if not the management token
 //	@setup [DELETE] PATH    a request to send first, by default a PUT

@@ -17,8 +17,8 @@ func setAgentTokenCommand() *cli.Command {
 		MinArgs:   2,
 		MaxArgs:   2,
 		FreeText:  2,
-		Details: `TOKEN is the secret, @FILE to read a file, or - to read standard input. The last two
-keep the secret out of the process list. The token takes effect immediately, and
+		Details: `TOKEN is the secret, @FILE to read a file, or - to read standard input. Using @FILE or -
+keeps the secret out of the process list. The token takes effect immediately, and
 survives a restart if acl.enable_token_persistence is set. TYPE is one of:
 
     agent        the agent's internal operations, such as registering its node

@@ -22,9 +22,10 @@ func bindingRuleCommand() *cli.Command {
 			{
 				Name:    "create",
 				Summary: "Create a binding rule",
-				Details: `A login through the auth method that matches the selector receives the bound role,
-policy or identity. In the bind name, ${value.NAME} is replaced with the attribute that
-the auth method verified.`,
+				Details: `A binding rule grants a role, policy or identity to the tokens that an auth method
+creates. The rule applies to each login that matches -selector. In -bind-name,
+${value.NAME} is replaced with the attribute NAME that the auth method verified, such as
+a claim of a JWT.`,
 				Examples: []cli.Example{
 					{Description: "Grant each project its own service identity", Line: "muster acl binding-rule create -method=ci -bind-type=service -bind-name='${value.project}'"},
 				},
@@ -88,7 +89,7 @@ func (f *ruleFields) Define(flags *flag.FlagSet) {
 	flags.StringVar(&f.description, "description", "", "A description of the binding rule.")
 	flags.StringVar(&f.selector, "selector", "", "An `expression` that the login's identity must match. By default, all logins match.")
 	flags.StringVar(&f.kind, "bind-type", "", "The `type` of binding: service, node, role, policy or templated-policy.")
-	flags.StringVar(&f.bindName, "bind-name", "", "The `name` to bind. May contain ${value.NAME}.")
+	flags.StringVar(&f.bindName, "bind-name", "", "The `name` of the role, policy or identity to grant. May contain ${value.NAME}.")
 	flags.Var(&f.variables, "bind-vars", "A templated policy variable, as `name:value`. May contain ${value.NAME}.")
 }
 

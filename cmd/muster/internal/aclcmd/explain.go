@@ -24,7 +24,8 @@ func explainCommand() *cli.Command {
 		FailureCode: exitUnexplained,
 		Details: `RESOURCE is agent, etcd_key, event, key, node, query, service, session or znode, followed
 by a NAME; or acl, keyring, mesh, operator or peering, without a NAME. ACCESS is read,
-write or, for keys, list. By default, the request's own token is checked.
+write or, for keys, list. Without -accessor, the command checks the token that you run it
+with.
 
 Exits with 0 if access is allowed, with 1 if it is denied, and with 2 on errors.`,
 		Examples: []cli.Example{

@@ -100,9 +100,10 @@ func writeSecret(path, secret string) error {
 
 func logoutCommand() *cli.Command {
 	return &cli.Command{
-		Name:     "logout",
-		Summary:  "Delete an ACL token created by login",
-		Details:  "Deletes the request's own token, which must have been created by a login.",
+		Name:    "logout",
+		Summary: "Delete an ACL token created by login",
+		Details: `Deletes the token that you run the command with. That token must have been created by a
+login, such as "muster login".`,
 		Examples: []cli.Example{{Description: "Delete the token stored in a file", Line: "muster logout -token-file=muster.token"}},
 		New:      func() cli.Runner { return &logoutRunner{} },
 	}

@@ -83,7 +83,7 @@ type cloneTokenRunner struct {
 func (r *cloneTokenRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
 	r.token.Define(flags)
-	flags.StringVar(&r.description, "description", "", "A description of the new token. Default: that of the original.")
+	flags.StringVar(&r.description, "description", "", "A description of the new token. Default: the description of the original token.")
 }
 
 func (r *cloneTokenRunner) Run(streams cli.Streams, _ []string) error {
@@ -165,7 +165,7 @@ type readTokenRunner struct {
 func (r *readTokenRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
 	r.token.Define(flags)
-	flags.BoolVar(&r.self, "self", false, "Read the request's own token.")
+	flags.BoolVar(&r.self, "self", false, "Read the token that you run this command with.")
 	flags.BoolVar(&r.expanded, "expanded", false, "Also show the rules of the token's policies and roles. Cannot be combined with -self.")
 }
 

@@ -73,8 +73,9 @@ func updateTokenCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "update",
 		Summary: "Update a token's description and permissions",
-		Details: `Changes only the specified fields. A flag such as -policy-name replaces the token's
-list, its -append variant adds to the list, and an empty value clears the list.`,
+		Details: `Changes only the specified fields. A flag such as -policy-name replaces the token's whole
+list of policies, and an empty value clears that list. To add to a list instead, use the
+flag's -append variant, such as -append-policy-name.`,
 		Examples: []cli.Example{
 			{Description: "Replace the policies", Line: "muster acl token update -accessor-id=2bd2 -policy-name=web"},
 			{Description: "Add a policy", Line: "muster acl token update -accessor-id=2bd2 -append-policy-name=logs"},

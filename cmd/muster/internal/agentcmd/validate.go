@@ -25,8 +25,9 @@ they are validated as the configuration of one agent. Errors and warnings name t
 line and column. Warnings, such as those about checks that can never pass or missing
 certificate files, go to standard error and do not affect the exit code.
 
-Files that define only services and checks are validated on their own. A directory, or
--strict, requires a whole configuration.`,
+If you pass files that define only services and checks, they are validated without the
+rest of an agent's configuration. If you pass a directory or use -strict, the paths must
+contain a complete agent configuration.`,
 		Examples: []cli.Example{
 			{Description: "Validate a directory", Line: "muster validate /etc/muster.d"},
 			{Description: "Validate a service definition", Line: "muster validate web.hcl"},
@@ -44,7 +45,7 @@ type validateRunner struct {
 
 func (r *validateRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.quiet, "quiet", false, "Suppress the success message.")
-	flags.BoolVar(&r.strict, "strict", false, "Validate for this host and user: missing or unreadable TLS files are errors. Exit with status 2 if the configuration is invalid.")
+	flags.BoolVar(&r.strict, "strict", false, "Treat TLS files that are missing on this host, or that the current user cannot read, as errors. Exit with status 2 if the configuration is invalid.")
 	flags.StringVar(&r.format, "config-format", "", "The `format` of all files, regardless of extension: hcl or json.")
 }
 

@@ -14,9 +14,10 @@ func versionCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "version",
 		Summary: "Print the Muster version and the compatible Consul version",
-		Details: `With -format=json, Version is the compatible Consul version, which clients and scripts
-expect there, and MusterVersion is Muster's own. If the binary is invoked as consul, the
-text output also starts with the Consul version.`,
+		Details: `With -format=json, the Version field is the Consul version that Muster is compatible
+with, because Consul clients and scripts expect a Consul version there. The MusterVersion
+field is Muster's own version. If the binary is invoked as consul, the text output also
+starts with the Consul version.`,
 		Examples: []cli.Example{
 			{Description: "Print the version", Line: "muster version"},
 			{Description: "Print JSON", Line: "muster version -format=json"},

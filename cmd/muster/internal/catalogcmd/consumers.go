@@ -21,15 +21,23 @@ func consumersCommand() *cli.Command {
 		Arguments: "SERVICE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `Lists the DNS, HTTP and xDS clients that have looked up the service at any agent
-of the datacenter. A client is current if it has the current instances, behind
-if it does not, and idle if it has also been silent for longer than -idle. The
-states ignores-health, denied and disconnected mark clients that may keep using
-unavailable instances. Long lists are summarized.
+		Details: `Lists the DNS, HTTP and xDS clients that have looked up the service at any agent of the
+datacenter. Long lists are summarized. Each client has one of these states:
 
-With -wait, exits with 0 once no client is behind and none is unknown, and with
-2 if that does not happen in time. The line with the result names the kinds of
-clients that the wait cannot follow. Requires service:write.`,
+  - current: the client has received the service's current list of instances.
+  - behind: the client is not known to have received that list.
+  - idle: the client is behind, and has sent no request for longer than -idle plus
+    the DNS TTL.
+  - ignores-health: the client's requests also return unavailable instances.
+  - denied: the client's token is no longer valid, so the client keeps its last list.
+  - disconnected: an xDS client has lost its stream, and keeps its last list.
+
+With -wait, the command exits with 0 once no client is behind and no client's state is
+unknown. It exits with 2 if that does not happen in time. Waiting cannot help some kinds
+of clients, such as those that ignore health. The command does not wait for those
+clients, and names their kinds in its result.
+
+The token needs service:write.`,
 		Examples: []cli.Example{
 			{Description: "List the clients", Line: "muster consumers web"},
 			{Description: "Wait until an instance can be stopped", Line: "muster consumers -wait=1m -id=web-1 web"},
@@ -44,8 +52,8 @@ type waitFlags struct{ wait, idle, grace time.Duration }
 
 func (w *waitFlags) define(flags *flag.FlagSet) {
 	flags.DurationVar(&w.wait, "wait", 0, "Wait up to this `duration` until every active client has the current instances.")
-	flags.DurationVar(&w.idle, "idle", 35*time.Second, "The longest `duration` for which a client keeps a list without asking again.")
-	flags.DurationVar(&w.grace, "grace", 3*time.Second, "The `duration` that is added after a confirmation, for clients to apply the list.")
+	flags.DurationVar(&w.idle, "idle", 35*time.Second, "The longest `duration` for which your clients use an instance list without requesting it again. The wait ignores a client that has sent no request for this long, plus the DNS TTL.")
+	flags.DurationVar(&w.grace, "grace", 3*time.Second, "With -wait, the extra `duration` to wait after all clients have received the new instance list, so that they have time to apply it.")
 }
 
 // validate rejects flag values to which [client.ConsumerOptions] would give a different meaning.

@@ -25,20 +25,25 @@ func drainCommand() *cli.Command {
 		Summary:   "Take a host or an instance out of service discovery",
 		Arguments: "[SERVICE]",
 		MaxArgs:   1,
-		Details: `With -node, drains all instances of a node, including those that register later. With -id,
-drains one instance; add SERVICE or -node if several have that ID. The drain lasts
-until "muster undrain", even if the node or instance is deregistered meanwhile. It does not
-change the service's traffic policy.
+		Details: `With -node, drains all instances of a node, including those that register later. With
+-id, drains one instance; add SERVICE or -node if several instances have that ID. The
+drain lasts until "muster undrain", even if the node or instance is deregistered
+meanwhile. It does not change the service's traffic policy.
 
-Taking the last passing instance of a service needs -force, even if instances with a
-warning remain. Taking the last instance with some tag causes a warning.
+Draining the last passing instance of a service requires -force, even if the service
+still has instances in the warning state. Draining the last instance that has a
+particular tag is allowed, but the command prints a warning.
 
-With -wait, exits with 0 once the clients of every affected service have a list without the
-drained instances, and with 2 if that does not happen in time. The line with the result names
-the kinds of clients that the wait cannot follow. See "muster consumers".
+With -wait, the command exits with 0 once the clients of every affected service have
+received an instance list without the drained instances. It exits with 2 if that does not
+happen in time. Waiting cannot help some kinds of clients, such as those that ignore
+health. The command does not wait for those clients, and names their kinds in its result.
+See "muster consumers".
 
-A node requires node:write, and an instance service:write. Without service:read, a service
-appears under a pseudonym. -wait names its clients only with service:write.`,
+Draining a node requires node:write, and draining an instance requires service:write. If
+the token lacks service:read on an affected service, the output shows a pseudonym instead
+of the service's name. With -wait, the output names a service's clients only if the token
+has service:write on that service.`,
 		Examples: []cli.Example{
 			{Description: "Drain a host", Line: `muster drain -node=app-1 -reason="new disk"`},
 			{Description: "Drain one instance, and wait until it can be stopped", Line: "muster drain -wait=1m -id=web-1 web"},
@@ -110,8 +115,8 @@ type drainRunner struct {
 func (r *drainRunner) Define(flags *flag.FlagSet) {
 	r.drainSelector.Define(flags)
 	r.waitFlags.define(flags)
-	flags.StringVar(&r.reason, "reason", "", "A `text` that \"muster why\", \"muster doctor\" and the Web UI show.")
-	flags.BoolVar(&r.force, "force", false, "Also take the last passing or last available instance of a service, or drain a node that is not in the catalog.")
+	flags.StringVar(&r.reason, "reason", "", "A `text` that explains the drain. It is shown by \"muster why\", \"muster doctor\" and the Web UI.")
+	flags.BoolVar(&r.force, "force", false, "Proceed even if this drains the last passing or last available instance of a service, or if the node is not in the catalog.")
 	flags.BoolVar(&r.dryRun, "dry-run", false, "Show the effect without draining anything.")
 	flags.BoolVar(&r.list, "list", false, "List the drains instead of starting one.")
 }

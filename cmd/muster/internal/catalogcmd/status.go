@@ -23,24 +23,39 @@ const exitFailing = 2
 func statusCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "status",
-		Summary: "Show what needs attention, the causes and the latest changes",
-		Details: `Counts the agents, and lists why instances are unavailable, worst first. It adds the errors
-and warnings that "muster doctor" finds, services that have lost their last instance, and
-the latest changes. "Nothing needs attention" means that the servers have a leader and
-their voters, every agent is alive and has passed its own tests, and every registered
-instance passes its checks. Muster does not know what should be registered, so an absent
-service or tag is at most a warning, unless the service's last instance was removed after
-a failure and clients still look it up. A traffic rule with weight 0 ends either report.
+		Summary: "Show the datacenter's current problems, their causes and the latest changes",
+		Details: `Shows the number of agents, and the reasons why instances are unavailable, worst first.
+The output also lists the errors and warnings that "muster doctor" finds, the services
+that have lost their last instance, and the latest changes.
 
-Callers share a recent examination, whose age the output gives. That part requires
-operator:read, and takes at most three seconds. The command works without a leader, and
-shows only the nodes and services that the token may read.
+"Nothing needs attention" means that all of the following are true:
 
-Exits with 2 if there is no leader, an agent or an instance has failed, a registered
-service has no available instance, the servers have lost data, or the examination finds
-another error. Warnings, drains, maintenance mode, starting instances and an incomplete
-examination leave the exit code at 0. Exits with 1 if the request fails, or the token may
-read no service.`,
+  - The servers have a leader, and no voter is missing.
+  - Every agent is alive and has passed the tests that it runs for "muster doctor".
+  - Every registered instance passes its health checks.
+
+Muster does not know which services should be registered, so a service or tag without
+instances normally causes at most a warning. It is an error only if the service's last
+instance was removed after a failure and clients still look the service up. If a service
+or tag is meant to have no instances, give it weight 0 with "muster traffic set". That
+stops both the warning and the error.
+
+To save work, the command reuses a server's recent results of the "muster doctor" tests,
+and prints the age of those results. Getting them requires operator:read, and takes at
+most three seconds. The command works without a leader, and shows only the nodes and
+services that the token may read.
+
+Exits with 2 in any of these cases:
+
+  - There is no leader.
+  - An agent or an instance has failed.
+  - A registered service has no available instance.
+  - The servers have lost data.
+  - The "muster doctor" tests find another error.
+
+Exits with 1 if the request fails, or if the token may not read any service. Otherwise
+the exit code is 0, even if there are warnings, drains, instances in maintenance mode,
+instances that await their first check result, or tests that could not be run.`,
 		Examples: []cli.Example{
 			{Description: "Show what needs attention", Line: "muster status"},
 			{Description: "List all services too", Line: "muster status -all"},

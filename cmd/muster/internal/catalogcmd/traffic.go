@@ -17,9 +17,12 @@ import (
 
 func trafficCommand() *cli.Command {
 	return &cli.Command{
-		Name:     "traffic",
-		Summary:  "Set weights and percentages, and configure fail-open and zone preference",
-		Details:  "A traffic policy overrides the weights of a service's instances without changing their\nregistrations. To take a host or an instance out of service, use \"muster drain\", which\nprotects the last instance and leaves the policy alone.",
+		Name:    "traffic",
+		Summary: "Control how a service's traffic is divided among its instances",
+		Details: `A traffic policy overrides the weights of a service's instances without changing their
+registrations. To take a host or an instance out of service, use "muster drain", which
+does not change the policy, and refuses to drain a service's last instance unless you
+force it.`,
 		Examples: []cli.Example{{Description: "Send 5% of the traffic to a canary", Line: "muster traffic set -tag=canary -percent=5 web"}},
 		Children: []*cli.Command{
 			{
@@ -33,9 +36,11 @@ func trafficCommand() *cli.Command {
 				New:       func() cli.Runner { return &trafficDeleteRunner{} },
 			},
 			{
-				Name:     "list",
-				Summary:  "List the traffic policies",
-				Details:  "The table also shows which services are failing open.",
+				Name:    "list",
+				Summary: "List the traffic policies",
+				Details: `The table also shows which services are failing open. A service fails open when its share
+of healthy instances is below the policy's -min-healthy-percent. Lookups then return
+instances with failed checks too.`,
 				Examples: []cli.Example{{Description: "List all policies", Line: "muster traffic list"}},
 				New:      func() cli.Runner { return &trafficListRunner{} },
 			},
@@ -46,8 +51,9 @@ func trafficCommand() *cli.Command {
 				Arguments: "SERVICE",
 				MinArgs:   1,
 				MaxArgs:   1,
-				Details: `The shares are those that the DNS and xDS clients of the agent get. The JSON
-format prints only the policy, which "traffic set" accepts.`,
+				Details: `Each share is the part of the traffic that an instance gets from the DNS and xDS clients
+of the agent that you query. With -format=json, the command prints only the policy, in
+the format that "muster traffic set" accepts.`,
 				Examples: []cli.Example{{Description: "Show the weights and shares", Line: "muster traffic show web"}},
 				New:      func() cli.Runner { return &trafficShowRunner{} },
 			},

@@ -21,24 +21,39 @@ import (
 func trafficSetCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "set",
-		Summary:   "Set a percentage, a weight, the fail-open threshold or zone preference of a service",
+		Summary:   "Change a service's traffic policy, such as its weights or percentages",
 		Arguments: "SERVICE [DATA]",
 		MinArgs:   1,
 		MaxArgs:   2,
-		Details: `Adds or changes the rule for the selected instances, and keeps the other rules. The
-first matching rule applies. New rules are placed in this order: weights of 0 for an ID,
-node or tag; other rules by ID, by node and by tag; and -all. The output compares the shares
-before and after the change, and names each percentage or weight of 0 that stops applying.
-To take a host or an instance out of service, use "muster drain" instead.
+		Details: `A service's traffic policy is an ordered list of rules, and each instance follows the
+first rule that matches it. This command adds or changes the rule for the instances that
+-id, -node, -tag or -all selects, and keeps the other rules. To take a host or an
+instance out of service, use "muster drain" instead.
+
+A new rule is inserted according to this order of precedence:
+
+  - rules that set weight 0 for an ID, a node or a tag
+  - other rules that select by ID
+  - other rules that select by node
+  - other rules that select by tag
+  - the rule for -all
+
+The output shows the shares of traffic before and after the change. A new rule can take
+precedence over an existing one, so the output also names each existing percentage or
+weight of 0 that stops applying to an instance.
 
 A percentage applies to the selected instances together, however many there are. A weight
-is relative and applies to each instance. Load balancers that use DNS follow both through
-the name SERVICE.weighted.consul. Kratos and Spring Cloud need -weight-meta, and Traefik
-needs -weight-tag. The command names the callers that send passing=false, because they
-keep calling excluded instances.
+is relative and applies to each instance.
 
-DATA instead replaces the whole policy, but keeps WeightMeta and WeightTag if it omits
-them. It is JSON, @FILE, or - for standard input.`,
+Load balancers that use DNS follow both percentages and weights if they look up the name
+SERVICE.weighted.consul. Clients that use the Kratos or Spring Cloud framework see the
+weights only if you set -weight-meta, and Traefik only if you set -weight-tag. Clients
+that send passing=false in their health queries keep calling excluded instances, so the
+command lists those clients.
+
+To replace the whole policy instead of one rule, pass the policy as DATA. DATA is JSON,
+@FILE to read a file, or - to read standard input. If DATA omits the field WeightMeta or
+WeightTag, that field keeps its stored value.`,
 		Examples: []cli.Example{
 			{Description: "Send 5% of the traffic to a canary", Line: "muster traffic set -tag=canary -percent=5 web"},
 			{Description: "Set the weight of each large instance", Line: "muster traffic set -tag=large -weight=3 web"},
@@ -59,9 +74,10 @@ func trafficUnsetCommand() *cli.Command {
 		Arguments: "SERVICE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details:   `The selectors must equal those of the rule, as "traffic show" prints them.`,
-		Examples:  []cli.Example{{Description: "Remove the rule of a canary", Line: "muster traffic unset -tag=canary web"}},
-		New:       func() cli.Runner { return &trafficUnsetRunner{} },
+		Details: `Identify the rule with exactly the selector flags (-id, -node, -tag or -all) that define
+it. "muster traffic show" prints the selectors of each rule.`,
+		Examples: []cli.Example{{Description: "Remove the rule of a canary", Line: "muster traffic unset -tag=canary web"}},
+		New:      func() cli.Runner { return &trafficUnsetRunner{} },
 	}
 }
 
@@ -124,8 +140,8 @@ func (r *trafficSetRunner) Define(flags *flag.FlagSet) {
 		r.percent = &percent
 		return nil
 	})
-	flags.Func("min-healthy-percent", "Fail open below this `percentage` of healthy instances. 0 disables that.", boundedInt(&r.minHealthy, 100))
-	flags.BoolFunc("prefer-zone", "Prefer the instances in the caller's zone. -prefer-zone=false ends that.", func(text string) error {
+	flags.Func("min-healthy-percent", "If less than this `percentage` of the instances is healthy, fail open: send traffic to instances with failed checks too. 0 disables failing open.", boundedInt(&r.minHealthy, 100))
+	flags.BoolFunc("prefer-zone", "Prefer the instances in the caller's zone. Use -prefer-zone=false to turn the preference off.", func(text string) error {
 		prefer, err := strconv.ParseBool(text)
 		if err != nil {
 			return errors.New("must be true or false")
@@ -133,10 +149,10 @@ func (r *trafficSetRunner) Define(flags *flag.FlagSet) {
 		r.preferZone = &prefer
 		return nil
 	})
-	flags.Func("max-overload-percent", "With -prefer-zone, the `percentage` by which an instance may exceed its share, up to 1000. 0 means the default, 50.",
+	flags.Func("max-overload-percent", "With -prefer-zone, the `percentage` by which an instance's traffic may exceed the share that it would get without zone preference. The maximum is 1000, and 0 selects the default of 50.",
 		boundedInt(&r.maxOverload, health.MaxOverloadLimit))
-	flags.Func("weight-meta", "Also publish each instance's weight under this metadata `key`. An empty value ends that.", optionalString(&r.weightMeta))
-	flags.Func("weight-tag", "Also publish each instance's weight as a tag with this `prefix`. An empty value ends that.", optionalString(&r.weightTag))
+	flags.Func("weight-meta", "Also publish each instance's weight under this metadata `key`. An empty value stops publishing the weight in metadata.", optionalString(&r.weightMeta))
+	flags.Func("weight-tag", "Also publish each instance's weight as a tag with this `prefix`. An empty value stops publishing the weight as a tag.", optionalString(&r.weightTag))
 }
 
 func optionalString(to **string) func(string) error {

@@ -14,17 +14,21 @@ import (
 func undrainCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "undrain",
-		Summary:   "End the drain of a host or an instance",
+		Summary:   "Return a drained host or instance to service discovery",
 		Arguments: "[SERVICE]",
 		MaxArgs:   1,
-		Details: `Takes the selectors of "muster drain". The node or instance need not be registered. Ending
-the drain of a node does not end those of single instances on it.
+		Details: `Select the node or instance as for "muster drain", with -node, -id and SERVICE. The node
+or instance need not be registered. Ending the drain of a node does not end any drains
+that were started separately for instances on that node.
 
-With -wait, first waits until the node or instance is registered, has no critical check, and
-has passed its checks since the command began. Network checks run at once for this. A
-warning counts as a pass, unless the check is known to have passed before the drain. If the
-wait does not succeed in time, the drain stays and the exit status is 2. The wait also
-requires node:read and service:read.`,
+With -wait, the command ends the drain only once the node or instance is registered, has
+no critical check, and has passed its checks since the command began. The agent runs
+network checks, such as HTTP and TCP checks, immediately instead of at their next
+interval. A check in the warning state is accepted, unless that check is known to have
+been passing before the drain.
+
+If the wait times out, the drain stays in place and the command exits with 2. With -wait,
+the token also needs node:read and service:read.`,
 		Examples: []cli.Example{
 			{Description: "Return a host to service", Line: "muster undrain -node=app-1"},
 			{Description: "Return one instance once it is healthy", Line: "muster undrain -wait=1m -id=web-1 web"},

@@ -29,16 +29,19 @@ func whyCommand() *cli.Command {
 		MinArgs:   1,
 		MaxArgs:   1,
 		Details: `For each unavailable instance, shows the responsible check with its output and last
-status change, the origin of the registration, any scheduled removal, and recent
-changes. Healthy instances, and many with one cause, are summarized. If no service has
-the given name, the command explains the instances with that ID.
+status change, the origin of the registration, any scheduled removal, and recent changes.
+Healthy instances are summarized, and so are large groups of instances that are
+unavailable for the same reason. If no service has the given name, the command explains
+the instances with that ID.
 
-It warns if the agent's DNS omits an available instance. It names rejected registrations,
-and anything that keeps an agent from syncing, such as a deleted token; for other hosts,
-that requires operator:read. It works without a leader.
+The command warns if the agent's DNS answers omit an available instance. It also reports
+rejected registrations, and anything that keeps an agent from syncing its services to the
+catalog, such as a deleted token. Reporting these problems for other hosts requires
+operator:read. The command works without a leader.
 
-Exits with 0 if at least one instance is available or held, with 2 if the service is
-unknown, and with 1 otherwise.`,
+Exits with 0 if at least one instance is available or held. An instance is held if the
+servers have lost data and the agent still serves the instance from its cache. Exits with
+2 if the service is unknown, and with 1 otherwise.`,
 		Examples: []cli.Example{
 			{Description: "Explain a service", Line: "muster why web"},
 			{Description: "Explain one instance", Line: "muster why web-2"},

@@ -19,7 +19,7 @@ func (c *Connection) DefineSource(flags *flag.FlagSet) {
 	flags.StringVar((*string)(&c.tokenFile), "from-token-file", "", "A `file` that contains a Consul management token.")
 	flags.StringVar((*string)(&c.caFile), "from-ca-file", "", "A `file` of CA certificates for verifying Consul.")
 	flags.StringVar((*string)(&c.clientCert), "from-client-cert", "", "The client certificate `file` for mTLS with Consul.")
-	flags.StringVar((*string)(&c.clientKey), "from-client-key", "", "The private key `file` of that certificate.")
+	flags.StringVar((*string)(&c.clientKey), "from-client-key", "", "The private key `file` of the certificate in -from-client-cert.")
 	flags.StringVar((*string)(&c.tlsServerName), "from-tls-server-name", "", "The `name` to verify in Consul's certificate.")
 }
 

@@ -28,18 +28,21 @@ const doctorCauses = 10
 func doctorCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "doctor",
-		Summary: "Examine the datacenter and list its faults",
-		Details: `Has all agents test their network links, disks, configuration, certificates, tokens and
-backups, compares their settings, and checks quorum and services. It works without a
-leader, and lists what it could not check. If the agent does not respond, it tries the
-other addresses in MUSTER_HTTP_FALLBACK_ADDRS.
+		Summary: "Diagnose problems in the datacenter",
+		Details: `Asks every agent to test its network links, disks, configuration, certificates, tokens
+and backups. The command also compares the agents' settings, and checks the quorum and
+the services. It works without a leader, and lists what it could not check. If the agent
+that the command connects to does not respond, the command tries the other addresses in
+MUSTER_HTTP_FALLBACK_ADDRS.
 
-Each cause is listed once with its hosts and its kind, the most harmful first. Findings of
-the kinds in -skip are only counted, and do not affect the exit code.
+The findings are grouped by cause, with the most harmful cause first. Each entry names
+the affected hosts and the kind of finding, such as gossip-unencrypted. If you pass a
+kind to -skip, its findings are counted but not listed, and do not affect the exit code.
 
-Exits with 0 if it finds nothing or only notes, 1 for warnings or an incomplete examination,
-and 2 for errors or if the examination fails. The token needs operator:read, and read
-access to the agents, nodes and services.`,
+Exits with 0 if there are no findings, or only informational notes. Exits with 1 if there
+are warnings, or if something could not be checked. Exits with 2 if there are errors, or
+if the examination as a whole fails. The token needs operator:read, and read access to
+the agents, nodes and services.`,
 		Examples: []cli.Example{
 			{Description: "Examine the local datacenter", Line: "muster doctor"},
 			{Description: "Accept unencrypted gossip", Line: "muster doctor -skip=gossip-unencrypted"},

@@ -16,10 +16,10 @@ func healthCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "health",
 		Summary: "Check that the agent is responding",
-		Details: `A liveness probe for supervisors and containers. Exits with 0 if the agent responds,
-even without a leader or a reachable server, because a restart would not help then. With
--leader, it is a readiness probe that also requires a known leader. No ACL token is
-needed.`,
+		Details: `A liveness probe for supervisors and containers. Exits with 0 if the agent responds. That
+is true even if the agent has no leader or cannot reach a server, because restarting the
+agent would not fix either problem. With -leader, the command is a readiness probe, and
+also requires that the agent knows a leader. No ACL token is needed.`,
 		Examples: []cli.Example{
 			{Description: "In a Dockerfile", Line: `HEALTHCHECK CMD ["/muster", "health"]`},
 			{Description: "Wait until the cluster is ready", Line: "until muster health -leader; do sleep 1; done"},

@@ -18,9 +18,12 @@ func leaveCommand() *cli.Command {
 		Summary: "Gracefully leave the cluster and stop the agent",
 		Details: `Other members see the agent as left instead of failed, and its services and checks are
 deregistered. If the token has operator:read, the command warns first when the cluster
-would lose quorum. One of the last two voters waits up to six seconds for running servers
-to become voters. If none has caught up by then, the last running voter stops without
-leaving, so that it keeps its vote, and the command fails.`,
+would lose quorum.
+
+If the agent is one of the last two voting servers, it first waits up to six seconds for
+another running server to catch up and become a voter. If no server does so and the agent
+is the last running voter, the agent stops without leaving the cluster, so that it keeps
+its vote. The command then fails.`,
 		Examples: []cli.Example{{Description: "Stop the local agent", Line: "muster leave"}},
 		New:      func() cli.Runner { return &leaveRunner{} },
 	}

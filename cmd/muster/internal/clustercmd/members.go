@@ -24,8 +24,8 @@ func membersCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "members",
 		Summary: "List the cluster members known to the agent",
-		Details: `Servers are listed first. Build is the compatible Consul version, and Muster is the
-agent's own version.
+		Details: `Servers are listed first. The Build column shows the Consul version that a member is
+compatible with, and the Muster column shows the member's Muster version.
 
 Exits with 2 and prints no table if no member matches.`,
 		Examples: []cli.Example{

@@ -45,7 +45,8 @@ If no data directory survives, pass -snapshot and the empty data directory of on
 server. The command verifies the snapshot, and refuses a directory that has Raft data.
 -write copies the snapshot to recovery.snap in that directory. At its next start, the
 server loads and removes that file, and leads the recovered cluster. Start the other
-servers with empty data directories. If several are prepared, the newest data prevails.`,
+servers with empty data directories. If you prepare several servers for a recovery, the
+cluster recovers from the server with the newest data.`,
 		Examples: []cli.Example{
 			{Description: "Review the recovery plan", Line: "muster operator raft recover /mnt/srv1/data /mnt/srv2/data"},
 			{Description: "Recover from the recommended server", Line: "muster operator raft recover -write /mnt/srv1/data /mnt/srv2/data"},

@@ -16,9 +16,12 @@ func waitCommand() *cli.Command {
 		Arguments: "[NODE]",
 		MaxArgs:   1,
 		Details: `Exits with 0 once all servers other than NODE have been healthy voters for four seconds,
-and form a quorum without it. Without NODE, that must hold for every server. It prints
-what it is waiting for, and retries while the agent restarts. Requires operator:read, and
-node:read to notice servers that cannot reach each other.`,
+and can form a quorum without NODE. If you omit NODE, the command waits until it is safe
+to stop any one of the servers. The command prints what it is waiting for, and retries
+while the agent restarts.
+
+The token needs operator:read. It also needs node:read for the command to notice servers
+that cannot reach each other.`,
 		Examples: []cli.Example{{Description: "Restart a server safely", Line: "muster operator autopilot wait server-2 && ssh -t server-2 sudo systemctl restart muster"}},
 		New:      func() cli.Runner { return &waitRunner{} },
 	}
@@ -32,7 +35,7 @@ type waitRunner struct {
 func (r *waitRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.DurationVar(&r.timeout, "timeout", quorum.DefaultTimeout, "How long to wait. With 0, the first obstacle is an error.")
+	flags.DurationVar(&r.timeout, "timeout", quorum.DefaultTimeout, "How long to wait. With 0, fail immediately if it is not safe to stop the server.")
 }
 
 func (r *waitRunner) Run(streams cli.Streams, args []string) error {

@@ -36,7 +36,7 @@ type reloadRunner struct {
 
 func (r *reloadRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
-	flags.Func("pid", "For ExecReload in a systemd unit: reload the agent with this process `ID` without the HTTP API.", func(text string) (err error) {
+	flags.Func("pid", "Reload the agent with this process `ID` directly, without using the HTTP API. Intended for ExecReload in a systemd unit.", func(text string) (err error) {
 		r.pid, err = strconv.Atoi(text)
 		if err != nil || r.pid < 1 || r.pid > math.MaxInt32 {
 			return errors.New("must be a positive 32-bit integer")

@@ -13,9 +13,11 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-const procedure = `The store must start empty, and rejects clients until the import ends. Repeating the
-command copies the differences, and it can be interrupted at any time. Stop the source's
-writers, then add -finish. The source is only read. With ACLs, use a management token.
+const procedure = `The destination store in Muster must be empty when the import begins, and it rejects
+clients until the import ends. You can interrupt the command at any time. Running it
+again copies only the differences. To complete the import, stop the applications that
+write to the source, and run the command with -finish. The command never writes to the
+source. With ACLs, use a management token.
 
 `
 
@@ -72,13 +74,13 @@ func (r *runner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.source.define(flags, r.from)
 	flags.BoolVar(&r.finish, "finish", false, "Copy the last differences, verify the copy, and open the store to clients.")
-	flags.DurationVar(&r.quiet, "quiet-period", defaultQuietPeriod, "With -finish, the `duration` for which the source must stay unchanged. It should exceed the interval of its slowest writer.")
+	flags.DurationVar(&r.quiet, "quiet-period", defaultQuietPeriod, "With -finish, the `duration` for which the source's data must stay unchanged, to show that all writers have stopped. It should exceed the longest interval between two writes of any application.")
 	if r.zooKeeper {
 		flags.StringVar(&r.source.saslFile, "from-sasl-file", "", "A `file` with USER:PASSWORD for a SASL DIGEST-MD5 login at the source.")
 		flags.BoolVar(&r.ignoreEphemerals, "ignore-ephemerals", false, "With -finish, succeed although clients still hold ephemeral znodes in the source.")
 		flags.StringVar(&r.root, "path", "", "Import only the subtree at this `znode`, which must not exist yet. The rest of the store stays in use.")
 	}
-	flags.BoolVar(&r.abort, "abort", false, "Delete an unfinished import and open the empty store.")
+	flags.BoolVar(&r.abort, "abort", false, "Cancel an unfinished import: delete the data copied so far, and let clients use the store again.")
 }
 
 func (r *runner) Run(streams cli.Streams, _ []string) error {

@@ -52,7 +52,7 @@ type sourceFlags struct {
 
 func (f *sourceFlags) define(flags *flag.FlagSet, from string) {
 	flags.StringVar(&f.address, "from", "", from)
-	flags.StringVar(&f.authFile, "from-auth-file", "", "A `file` with USER:PASSWORD for the source. ZooKeeper takes one digest identity per line.")
+	flags.StringVar(&f.authFile, "from-auth-file", "", "A `file` with USER:PASSWORD for the source. For a ZooKeeper source, the file can list several digest identities, one per line.")
 	flags.BoolVar(&f.tls, "from-tls", false, "Use TLS for the source. An https URL or another TLS flag for the source implies it.")
 	flags.StringVar(&f.caFile, "from-ca-file", "", "A PEM `file` with the source's CA certificates. Default: those of the system.")
 	flags.StringVar(&f.certFile, "from-client-cert", "", "A PEM `file` with a client certificate for the source.")

@@ -17,7 +17,7 @@ type lockGuard struct {
 
 func (g *lockGuard) define(flags *flag.FlagSet, verb string) {
 	flags.StringVar(&g.lock, "lock", "", verb+" only if this lock `key` is still held with the fencing token in -fence.")
-	flags.Uint64Var(&g.fence, "fence", 0, "The fencing token of -lock: the `number` printed by -acquire.")
+	flags.Uint64Var(&g.fence, "fence", 0, "The fencing token of the lock in -lock. This is the `number` that \"muster kv put -acquire\" printed when it acquired the lock.")
 }
 
 func (g *lockGuard) check() error {

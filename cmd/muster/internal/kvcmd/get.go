@@ -20,9 +20,9 @@ func kvGetCommand() *cli.Command {
 		Summary:   "Read a key or list the keys under a prefix",
 		Arguments: "[KEY]",
 		MaxArgs:   1,
-		Details: `With -recurse or -keys, an omitted KEY or "/" means all keys. If nothing matches a KEY
-with a leading slash, the slash is dropped. With -format=json, the output includes
-metadata and values are base64-encoded, as in the HTTP API.`,
+		Details: `With -recurse or -keys, an omitted KEY or "/" means all keys. If KEY begins with a slash
+and matches nothing, the command looks it up again without the slash. With -format=json,
+the output includes metadata and values are base64-encoded, as in the HTTP API.`,
 		Examples: []cli.Example{
 			{Description: "Read a value", Line: "muster kv get service/limit"},
 			{Description: "Include indexes, flags and the lock session", Line: "muster kv get -detailed service/limit"},

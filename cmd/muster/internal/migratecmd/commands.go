@@ -22,9 +22,13 @@ func Commands() []*cli.Command {
 		Examples: []cli.Example{{Description: "Show what would be copied from Consul", Line: "muster migrate consul -from=10.0.0.1:8500 -dry-run"}},
 		Children: []*cli.Command{{
 			Name: "consul", Summary: "Copy keys, ACLs, prepared queries and the catalog from Consul",
-			Details: `Reads both sides and applies the differences, keeping IDs and token secrets. From the first
-pass until -finish, Muster rejects writes to the keys, ACL objects and prepared queries that
-Consul owns. The command keeps no local state, so it can be stopped and run again at any time.
+			Details: `Compares the data in Consul and in Muster, and copies the differences to Muster, keeping
+IDs and token secrets. One round of comparing and copying is called a pass. The command
+keeps no local state, so it can be stopped and run again at any time.
+
+From the first pass until -finish, Consul remains the owner of the keys, ACL objects and
+prepared queries, and Muster rejects writes to them. -handover makes Muster the owner of
+the keys with one prefix before then.
 
 The -from flags apply to Consul. The other connection flags and the environment apply to
 Muster. Both tokens must be management tokens.
@@ -59,16 +63,16 @@ func (c *command) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&c.verify, "verify", false, "Like -dry-run, but exit with 2 if differences persist for 5 seconds, or if the agent's DNS token cannot read any service.")
 	flags.BoolVar(&c.follow, "follow", false, "Keep copying changes until the migration is finished.")
 	flags.BoolVar(&c.writeBack, "write-back", false, "Also copy Muster's nodes to Consul. Without this flag, Consul is only read.")
-	flags.Func("handover", "Run a last pass for the keys with this `prefix`, and make Muster their owner.", func(prefix string) error {
+	flags.Func("handover", "Copy the keys with this `prefix` one last time, and then let Muster accept writes to them while the rest of the migration continues.", func(prefix string) error {
 		if c.handover != "" {
 			return errors.New("hand over one prefix at a time")
 		}
 		c.handover = prefix
 		return (&migration.Step{Action: migration.Handover, Prefix: prefix}).Check()
 	})
-	flags.BoolVar(&c.undo, "undo", false, "With -handover, return the prefix to Consul. Both sides must have the same values.")
-	flags.BoolVar(&c.finish, "finish", false, "Run a last pass, and make Muster the owner of everything. This cannot be undone.")
-	flags.BoolVar(&c.force, "force", false, "With -finish, take ownership without contacting Consul, and delete nothing.")
+	flags.BoolVar(&c.undo, "undo", false, "With -handover, reverse an earlier handover, so that Consul is again the source of the keys with that prefix. The keys must have the same values in Consul and in Muster.")
+	flags.BoolVar(&c.finish, "finish", false, "Copy the remaining differences and end the migration, so that Muster accepts writes to all data. This cannot be undone.")
+	flags.BoolVar(&c.force, "force", false, "With -finish, end the migration without contacting Consul, and without deleting anything that was copied to Muster.")
 }
 
 func (c *command) checkFlags() error {

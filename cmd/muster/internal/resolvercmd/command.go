@@ -25,9 +25,12 @@ func Command() *cli.Command {
 		Name:    "resolver",
 		Summary: "Resolve .consul names in all programs on this host",
 		Details: `Run the command as root on a host with systemd-resolved and a running agent. It installs
-muster-resolver.service, which forwards only the agent's domain, so other names resolve
-while the agent is down. It prints each change, and then compares the system resolver's
-answer with the agent's. If they differ, it reverts its changes.`,
+muster-resolver.service, which makes the system resolver forward queries for the agent's
+domain to the agent. Other names are not forwarded, so they still resolve while the agent
+is down.
+
+The command prints each change. It then tests the result by comparing the system
+resolver's answer with the agent's answer. If the answers differ, it reverts its changes.`,
 		Examples: []cli.Example{
 			{Description: "Configure this host", Line: "muster setup resolver"},
 			{Description: "Preview the changes for this host and its Docker containers", Line: "muster setup resolver -docker -dry-run"},
@@ -47,7 +50,7 @@ type runner struct {
 func (r *runner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.agent, "dns-addr", "127.0.0.1:8600", "The loopback `address` and port on which the agent serves DNS.")
 	flags.StringVar(&r.domain, "domain", "consul", "The agent's DNS `domain`.")
-	flags.BoolVar(&r.docker, "docker", false, "Also configure Docker's containers. This restarts Docker. Docker's snap is not supported.")
+	flags.BoolVar(&r.docker, "docker", false, "Also make the names resolve inside Docker containers. This restarts Docker. Docker installed as a snap package is not supported.")
 	flags.BoolVar(&r.restartDocker, "restart-docker", false, "Allow a restart of Docker while containers are running.")
 	flags.BoolVar(&r.dryRun, "dry-run", false, "Print the changes without making them.")
 	flags.BoolVar(&r.check, "check", false, "Only compare the system resolver's answer with the agent's.")

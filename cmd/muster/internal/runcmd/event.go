@@ -38,7 +38,7 @@ func (r *eventRunner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.event.Name, "name", "", "The `name` of the event. Required.")
 	flags.StringVar(&r.event.NodeFilter, "node", "", "Target only nodes whose name matches this `regexp`.")
 	flags.StringVar(&r.event.ServiceFilter, "service", "", "Target only nodes with a service whose name matches this `regexp`.")
-	flags.StringVar(&r.event.TagFilter, "tag", "", "Target only nodes where that service has a tag matching this `regexp`. Requires -service.")
+	flags.StringVar(&r.event.TagFilter, "tag", "", "Target only nodes where the service selected by -service has a tag matching this `regexp`. Requires -service.")
 	r.format.Define(flags)
 }
 

@@ -25,10 +25,11 @@ func tlsBootstrapCommand() *cli.Command {
 		Summary:   "Generate the CA, certificates and keys for a cluster",
 		Arguments: "DIR",
 		MinArgs:   1, MaxArgs: 1,
-		Details: `Creates a configuration directory DIR/NAME for each agent. The agent then requires mTLS
-between agents and for HTTPS on port 8501, and encrypts gossip. DIR also contains a CLI
-certificate and the CA key, which agents do not need. Run the command again with new
-names to add agents. In existing directories, it only updates retry_join.
+		Details: `Creates a configuration directory DIR/NAME for each agent. With that configuration, an
+agent encrypts gossip, and requires mTLS between agents and for HTTPS on port 8501. DIR
+also contains a CLI certificate and the CA key, which agents do not need. To add agents,
+run the command again with their names. In the directories of existing agents, a later
+run changes only the retry_join setting.
 
 With -acl, ACLs are enabled with a default policy of deny, and each agent gets an agent
 token that a new cluster creates automatically.
@@ -36,10 +37,12 @@ token that a new cluster creates automatically.
 If the servers are given as NAME=ADDRESS, each directory is a complete configuration,
 with the agent's role, its bind address and the addresses to join, and servers accept
 HTTPS from other hosts. Install it with "muster setup host", start the servers, and run
-"muster setup acl DIR". Later runs reuse the servers and the other flags.
+"muster setup acl DIR". Later runs for the same DIR remember the servers and the other
+flags, so you need not repeat them.
 
-Without addresses, a directory contains only the security settings. Load it with
--config-dir, and create the management token with "muster acl bootstrap DIR/root.token".
+If the servers are given without addresses, each agent's directory contains only the
+security settings. Load the directory with the agent's -config-dir, and create the
+management token with "muster acl bootstrap DIR/root.token".
 
 Each certificate is valid for NAME, ADDRESS, localhost and 127.0.0.1. If clients use
 other addresses, add them with -additional-ipaddress.`,

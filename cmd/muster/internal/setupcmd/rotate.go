@@ -24,8 +24,9 @@ the files on all hosts after each one, for example with "muster setup push DIR":
     issue    reissues all certificates from the new CA
     finish   stops trusting the old CA
 
-If DIR has server addresses, a phase is refused until the previous one has been pushed to
-every host. If a phase or its push is interrupted, repeat both.`,
+If DIR was generated with server addresses, the command refuses to run a phase until the
+files of the previous phase have been pushed to every host. If a phase or its push is
+interrupted, repeat both the phase and the push.`,
 		Examples: []cli.Example{{Description: "Begin a rotation", Line: "muster tls rotate-ca -phase=trust cluster && muster setup push cluster"}},
 		New:      func() cli.Runner { return &tlsRotateRunner{} },
 	}
@@ -40,7 +41,7 @@ type tlsRotateRunner struct {
 func (r *tlsRotateRunner) Define(flags *flag.FlagSet) {
 	r.tlsRenewRunner.Define(flags)
 	flags.StringVar(&r.phase, "phase", "", "The `name` of the phase: trust, issue or finish.")
-	flags.BoolVar(&r.force, "force", false, "Proceed although the previous phase was not pushed, because you installed it by other means.")
+	flags.BoolVar(&r.force, "force", false, "Proceed even if the previous phase was not installed with \"muster setup push\". Use this flag if you installed its files by other means.")
 }
 
 func (r *tlsRotateRunner) Run(streams cli.Streams, args []string) error {

@@ -24,8 +24,8 @@ func setupAddCommand() *cli.Command {
 		MinArgs:   2, MaxArgs: 2,
 		Details: `Install the package on the host first. The command generates DIR/NAME, creates the
 agent's token, installs the files as "muster setup push" does, and starts the agent. It
-returns once the agent is in the catalog and, for a server, votes. After a failure, run
-it again.`,
+returns once the agent is in the catalog. For a server, it also waits until the server is
+a voter. If the command fails, run it again.`,
 		Examples: []cli.Example{
 			{Description: "Add a client agent", Line: "muster setup add cluster app-2"},
 			{Description: "Add a server", Line: "muster setup add -server cluster server-4=10.0.0.14"},

@@ -37,7 +37,7 @@ install them with "muster setup push". An interrupted rotation resumes with the 
 type setupGossipRunner struct{ force bool }
 
 func (r *setupGossipRunner) Define(flags *flag.FlagSet) {
-	flags.BoolVar(&r.force, "force", false, "Rotate although agents are down. Before they start again, push to them and delete the keyring files in "+dataDir+"/serf.")
+	flags.BoolVar(&r.force, "force", false, "Rotate the key even if some agents are down. Before those agents start again, run \"muster setup push\" for them, and delete their keyring files in "+dataDir+"/serf.")
 }
 
 func (r *setupGossipRunner) Run(streams cli.Streams, args []string) error {

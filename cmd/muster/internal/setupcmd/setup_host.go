@@ -40,15 +40,18 @@ func setupHostCommand() *cli.Command {
 		Summary:   "Install an agent's generated configuration on this host",
 		Arguments: "DIR",
 		MinArgs:   1, MaxArgs: 1,
-		Details: `DIR is one agent's directory from "muster tls bootstrap" with server addresses. Run the
-command as root. It copies the files to /etc/muster.d, where the service's group can read
-but not change them, and replaces the package's default muster.hcl. Configuration files
-that it changes are kept in /etc/muster.d/replaced. It does not start the agent.
+		Details: `DIR is the directory that "muster tls bootstrap" generated for this host's agent. The
+servers must have been given to that command with their addresses, as NAME=ADDRESS.
 
-The command refuses files that belong to another cluster, or that lack changes which this
-host has already received.
+Run this command as root. It copies the files to /etc/muster.d, where the group that the
+agent runs as can read but not change them, and replaces the package's default
+muster.hcl. It saves the previous versions of changed configuration files in
+/etc/muster.d/replaced. It does not start the agent.
 
-"muster setup push" runs it on all hosts over SSH.`,
+The command refuses files that belong to another cluster. It also refuses outdated files,
+which would undo changes that are already installed on this host.
+
+"muster setup push" runs this command on all hosts over SSH.`,
 		Examples: []cli.Example{{Description: "Install the configuration of server-1 on its host", Line: "muster setup host server-1"}},
 		New:      func() cli.Runner { return &setupHostRunner{} },
 	}
@@ -62,10 +65,10 @@ type setupHostRunner struct {
 func (r *setupHostRunner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.root, "root", "/", "Install below this `directory`, such as the root of a machine image.")
 	flags.StringVar(&r.group, "group", "muster", "The `name` of the group that the agent runs as.")
-	flags.BoolVar(&r.keepData, "keep-data", false, "Proceed although "+dataDir+" contains Raft state, because it belongs to this cluster.")
+	flags.BoolVar(&r.keepData, "keep-data", false, "Proceed even if "+dataDir+" already contains Raft state. Use this flag only if that state belongs to this cluster.")
 	flags.BoolVar(&r.check, "check", false, "Change nothing, and exit with 3 if the files would be refused.")
 	flags.BoolVar(&r.force, "force", false, "Install files that are outdated or belong to another cluster. This can disconnect the agent.")
-	flags.StringVar(&r.secrets, "replace-token", "", "Also replace a token in the host's other configuration files. The `file` contains the old and the new secret.")
+	flags.StringVar(&r.secrets, "replace-token", "", "Also replace an ACL token in this host's own configuration files, such as service definitions. The `file` contains the old and the new secret.")
 }
 
 func (r *setupHostRunner) Run(streams cli.Streams, args []string) error {

@@ -33,8 +33,9 @@ func setupPushCommand() *cli.Command {
 host" on a temporary copy of DIR/NAME, and reloads the agent if it is running. Set user
 names and addresses in ~/.ssh/config.
 
-All hosts are checked first. If one finds that DIR is outdated or belongs to another
-cluster, none is changed. If a host fails for another reason, the others are still updated.`,
+The command first checks all hosts. If any host finds that the files in DIR are outdated
+or belong to another cluster, the command changes no host. If a host fails for another
+reason, the other hosts are still updated.`,
 		Examples: []cli.Example{{Description: "Renew and install all certificates", Line: "muster tls renew cluster && muster setup push cluster"}},
 		New:      func() cli.Runner { return &setupPushRunner{} },
 	}

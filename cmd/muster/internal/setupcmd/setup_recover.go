@@ -59,16 +59,19 @@ func setupRecoverCommand() *cli.Command {
 		Arguments: "DIR SNAPSHOT",
 		MinArgs:   2, MaxArgs: 2,
 		Details: `Give the new hosts the names and addresses of the servers in DIR, and install the package
-on them. Do not start them. The command installs their files as "muster setup push" does,
-starts one server from the snapshot, repairs the tokens, and adds the other servers. It
-returns once they vote. After a failure, run it again with the same snapshot.
+on them. Do not start their agents. The command installs their files as "muster setup
+push" does, starts one server from the snapshot, repairs the ACL tokens as described
+below, and adds the other servers. It returns once those servers are voters. If the
+command fails, run it again with the same snapshot.
 
-It changes no host if a server is running, has Raft data or cannot be reached.
+The command changes no host if any of the servers is running, has Raft data or cannot be
+reached.
 
-Tokens are repaired as by "muster setup acl". In addition, the command creates the
-management token if the snapshot lacks it, and each token whose secret was generated after
-the snapshot. If you have revoked such a token manually, delete its file first. Other
-missing tokens are only named, with the command that creates them.`,
+To repair the tokens, the command does what "muster setup acl" does after a restore. It
+also creates the management token if the snapshot lacks it, and each token whose secret
+was generated after the snapshot was taken. If you have revoked one of those tokens
+manually, first delete its file in DIR, or the token becomes valid again. The command
+does not create other missing tokens. It lists them, with the command that creates them.`,
 		Examples: []cli.Example{{Description: "Recover all servers from a snapshot", Line: "muster setup recover cluster backup.snap"}},
 		New:      func() cli.Runner { return &setupRecoverRunner{listens: listens, findLeader: findLeader} },
 	}

@@ -24,12 +24,17 @@ func setupRetireCommand() *cli.Command {
 		Summary:   "Remove a host from a secure cluster",
 		Arguments: "DIR NAME",
 		MinArgs:   2, MaxArgs: 2,
-		Details: `Stops and disables the agent over SSH, removes it from the cluster, ends its drains, and
-deletes its token and its files in DIR. The host may be gone already. A running server is
-stopped only when the others are healthy and form a quorum. For a server, the command also
-updates DIR/cli.env and pushes the new retry_join to all hosts. After a failure, run it again.
+		Details: `Stops and disables the agent NAME over SSH, and removes the agent from the cluster. The
+command also ends the host's drains (see "muster drain"), deletes the agent's token, and
+deletes the agent's files in DIR. It works even if the host no longer exists. If the
+command fails, run it again.
 
-The host keeps its data, its certificate, the gossip key and shared tokens. Erase it.`,
+A running server is stopped only when the other servers are healthy and form a quorum.
+For a server, the command also updates DIR/cli.env and pushes the new retry_join setting
+to all hosts.
+
+The retired host still has its data, its certificate, the gossip key and the tokens that
+it shares with other hosts, so erase the host afterwards.`,
 		Examples: []cli.Example{{Description: "Retire an agent", Line: "muster setup retire cluster app-2"}},
 		New:      func() cli.Runner { return &setupRetireRunner{} },
 	}
@@ -41,7 +46,7 @@ type setupRetireRunner struct {
 }
 
 func (r *setupRetireRunner) Define(flags *flag.FlagSet) {
-	flags.BoolVar(&r.force, "force", false, "Retire a running server although only two would remain.")
+	flags.BoolVar(&r.force, "force", false, "Retire a running server even if only two servers would remain.")
 	flags.DurationVar(&r.timeout, "timeout", quorum.DefaultTimeout, "How long to wait for the cluster at each step.")
 }
 

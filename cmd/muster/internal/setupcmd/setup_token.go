@@ -28,10 +28,11 @@ func setupTokenCommand() *cli.Command {
 		Summary:   "Replace an ACL token of a secure cluster on all hosts",
 		Arguments: "DIR TOKEN",
 		MinArgs:   2, MaxArgs: 2,
-		Details: `TOKEN is root, dns, backup, agent/NAME or service/NAME. The command creates a token with
-the same permissions, writes it to DIR and over SSH to the files in /etc/muster.d, and
-reloads the agents. It deletes the old token last, so no lookup fails. It also replaces a
-token that has already been deleted.
+		Details: `TOKEN is root, dns, backup, agent/NAME or service/NAME. The command creates a new token
+with the same permissions, writes the new secret to DIR and, over SSH, to the files in
+/etc/muster.d on the hosts, and reloads the agents. It deletes the old token only after
+that, so that no lookup fails during the rotation. The command also works if the old
+token has already been deleted.
 
 If a host cannot be updated, the old token stays valid. Run the command again to resume.`,
 		Examples: []cli.Example{

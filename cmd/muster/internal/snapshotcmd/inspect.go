@@ -54,8 +54,8 @@ func inspectCommand() *cli.Command {
 		MinArgs:   1,
 		MaxArgs:   1,
 		Details: `Works offline. Verifies all checksums, so success means that the file can be restored.
-Index is the index of the state; within one cluster, a higher index is newer. Use -
-to read from standard input.`,
+The Index field of the output is the index of the saved state. Of two snapshots from the
+same cluster, the one with the higher index is newer. Use - to read from standard input.`,
 		Examples: []cli.Example{
 			{Description: "Show counts and sizes by type", Line: "muster snapshot inspect backup.snap"},
 			{Description: "Show the space used by each key prefix", Line: "muster snapshot inspect -kvdetails -kvdepth=1 backup.snap"},
@@ -202,9 +202,9 @@ func decodeCommand() *cli.Command {
 		Arguments: "FILE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `Works offline. Each line is {"Type":...,"Data":...}. Nodes, services and checks have
-separate types, whereas inspect counts them together as Register. Secrets, including ACL
-tokens, are not redacted.`,
+		Details: `Works offline. Each line is {"Type":...,"Data":...}. Nodes, services and checks each have
+their own Type here, whereas "muster snapshot inspect" counts them together under the
+type Register. Secrets, including ACL tokens, are not redacted.`,
 		Examples: []cli.Example{
 			{Description: "List all key names", Line: `muster snapshot decode backup.snap | jq -r 'select(.Type == "KV").Data.Key'`},
 		},

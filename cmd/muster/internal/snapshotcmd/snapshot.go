@@ -38,13 +38,14 @@ func saveCommand() *cli.Command {
 		Arguments: "FILE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `The snapshot contains all replicated state, including ACL token secrets, so only its
-owner can read the file. It is verified before it replaces an existing file. With
--stale, any server can provide the snapshot, even without a leader.
+		Details: `The snapshot contains all replicated state, including ACL token secrets. The command
+therefore makes the file readable only by its owner. The snapshot is verified before it
+replaces an existing file. With -stale, any server can provide the snapshot, even without
+a leader.
 
 Use - to write to standard output. Messages then go to standard error, as they do for
-/dev/stdout, pipes and devices. A stream is verified in transit; discard the output if
-the command fails.`,
+/dev/stdout, pipes and devices. Such output is verified while it is being written, so it
+may be incomplete or corrupt if the command fails. Discard the output in that case.`,
 		Examples: []cli.Example{
 			{Description: "Save a backup", Line: "muster snapshot save backup.snap"},
 			{Description: "Add the version and datacenter to the file name", Line: "muster snapshot save -append-filename=version,dc backup.snap"},
@@ -153,15 +154,18 @@ func restoreCommand() *cli.Command {
 		Arguments: "FILE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `Replaces the state on all servers and discards the changes made since the snapshot,
-except that agents and shared nodes keep their current instances. The Raft configuration
-is unchanged. To be able to roll back, save a snapshot first. Use - to read from standard
-input. To get only some keys back, use "muster kv export -snapshot".
+		Details: `Replaces the state on all servers and discards the changes made since the snapshot.
+However, service instances that are currently registered with an agent, or on a shared
+node (see docs/shared-nodes.md), stay registered. The Raft configuration is unchanged. To
+be able to roll back, save a snapshot first. Use - to read from standard input. To get
+only some keys back, use "muster kv export -snapshot".
 
-ACL tokens are replaced too: newer ones are undone, and deleted ones are revived. The
-command warns first if tokens are newer than the snapshot, or if it comes from another
-cluster. A summary on standard error names the undone and the revived tokens. -dry-run
-prints that summary to standard output, and changes nothing.
+ACL tokens are replaced too. Tokens that were created after the snapshot stop working
+("undone"), and tokens that were deleted after it become valid again ("revived"). Before
+it restores, the command warns if the cluster has tokens that are newer than the
+snapshot, or if the snapshot comes from another cluster. A summary on standard error
+names the undone and the revived tokens. -dry-run prints that summary to standard output,
+and changes nothing.
 
 The servers verify the whole file first and reject corrupt files and Consul snapshots.
 To move data from Consul, use "muster migrate consul".
@@ -185,7 +189,7 @@ type restoreRunner struct {
 
 func (r *restoreRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.dryRun, "dry-run", false, "Have the leader verify the snapshot and report what a restore would do, without changing anything.")
-	flags.BoolVar(&r.transport.discardRegistrations, "discard-registrations", false, "Also return the instances of agents and shared nodes to the snapshot's, although that removes running ones.")
+	flags.BoolVar(&r.transport.discardRegistrations, "discard-registrations", false, "Also reset the service instances of agents and shared nodes to those in the snapshot. This removes running instances that the snapshot does not contain.")
 	flags.BoolVar(&r.transport.discardStores, "discard-stores", false, "Restore even if that erases all etcd or ZooKeeper data because the snapshot has none.")
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)

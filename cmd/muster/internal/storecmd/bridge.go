@@ -17,7 +17,8 @@ func bridgeCommand() *cli.Command {
 		Summary: "Publish services from ZooKeeper clients, etcd clients or Kubernetes in the catalog",
 		Details: `A bridge registers the services that clients write below a znode or an etcd prefix, or
 the annotated Services of a Kubernetes cluster, so that DNS and the HTTP API find them.
-Its instances are on the node bridge-NAME.`,
+In the catalog, a bridge's instances belong to the node bridge-NAME, where NAME is the
+name of the bridge.`,
 		Examples: []cli.Example{{Description: "List the bridges", Line: "muster bridge list"}},
 		Children: []*cli.Command{{
 			Name: "delete", Summary: "Delete a bridge and deregister its instances", Arguments: "NAME", MinArgs: 1, MaxArgs: 1,
@@ -29,13 +30,15 @@ Its instances are on the node bridge-NAME.`,
 			Examples: []cli.Example{{Description: "Find frozen bridges and skipped entries", Line: "muster bridge list"}},
 			New:      func() cli.Runner { return &bridgeList{} },
 		}, {
-			Name: "read", Summary: "Show a bridge and the entries that it skips", Arguments: "NAME", MinArgs: 1, MaxArgs: 1,
+			Name: "read", Summary: "Show a bridge and the source entries that it does not publish", Arguments: "NAME", MinArgs: 1, MaxArgs: 1,
 			Examples: []cli.Example{{Description: "Find out why an instance is missing", Line: "muster bridge read spring"}},
 			New:      func() cli.Runner { return &bridgeRead{} },
 		}, {
 			Name: "set", Summary: "Create or replace a bridge", Arguments: "NAME", MinArgs: 1, MaxArgs: 1,
-			Details: `Requires operator:write. With ACLs, the bridge's own token needs service:write on the
-services and, except for Kubernetes, znode:read or etcd_key:read below the path.`,
+			Details: `Requires operator:write. With ACLs, the bridge uses the token in -bridge-token-file,
+which needs service:write on the services that the bridge publishes. That token also
+needs znode:read below -path for a ZooKeeper bridge, or etcd_key:read below -path for an
+etcd bridge.`,
 			Examples: []cli.Example{
 				{Description: "Publish Spring Cloud services", Line: "muster bridge set -format=curator -path=/services spring"},
 				{Description: "Publish Dubbo providers, with ACLs", Line: "muster bridge set -format=dubbo -path=/dubbo -bridge-token-file=token dubbo"},
@@ -76,8 +79,8 @@ type bridgeSet struct {
 
 func (r *bridgeSet) Define(flags *flag.FlagSet) {
 	r.writer.Define(flags)
-	flags.StringVar(&r.body.Format, "format", "", "The `convention` of the clients: curator (also Spring Cloud), dubbo, serverset, grpc (etcd) or kubernetes. Required.")
-	flags.Func("path", "The znode or etcd `prefix` that is the parent of the services. Required; with grpc it may be empty. With kubernetes, an optional namespace.", func(path string) error {
+	flags.StringVar(&r.body.Format, "format", "", "The `convention` by which the services are registered in the source: curator (also used by Spring Cloud), dubbo or serverset for ZooKeeper, grpc for etcd, or kubernetes. Required.")
+	flags.Func("path", "The znode or etcd `prefix` below which clients register their services. Required, but may be empty with -format=grpc. With -format=kubernetes, this flag is optional and names a namespace.", func(path string) error {
 		r.body.Path, r.hasPath = path, true
 		return nil
 	})

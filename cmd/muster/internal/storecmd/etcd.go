@@ -126,9 +126,10 @@ func (r *etcdLeasesRunner) Run(streams cli.Streams, _ []string) error {
 
 func etcdStatusCommand() *cli.Command {
 	return &cli.Command{
-		Name:     "status",
-		Summary:  "Show the revision, size and alarms of the etcd store",
-		Details:  "Bytes is the size that counts against the quota, including old versions. Requires\noperator:read.",
+		Name:    "status",
+		Summary: "Show the revision, size and alarms of the etcd store",
+		Details: `The Bytes field of the output is the size that counts against the store's quota. It
+includes old versions of keys. Requires operator:read.`,
 		Examples: []cli.Example{{Description: "Show the status", Line: "muster etcd status"}},
 		New:      func() cli.Runner { return &etcdStatusRunner{} },
 	}

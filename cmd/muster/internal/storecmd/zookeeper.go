@@ -110,9 +110,10 @@ func (r *zooKeeperGetRunner) Run(streams cli.Streams, args []string) error {
 
 func zooKeeperSessionsCommand() *cli.Command {
 	return &cli.Command{
-		Name:     "sessions",
-		Summary:  "List ZooKeeper sessions",
-		Details:  "Client and Server describe the session's latest connection. Requires operator:read.",
+		Name:    "sessions",
+		Summary: "List ZooKeeper sessions",
+		Details: `The Client and Server columns show the client's address and the Muster server of each
+session's latest connection. Requires operator:read.`,
 		Examples: []cli.Example{{Description: "List all sessions", Line: "muster zookeeper sessions"}},
 		New:      func() cli.Runner { return &zooKeeperSessionsRunner{} },
 	}
@@ -141,7 +142,9 @@ func (r *zooKeeperSessionsRunner) Run(streams cli.Streams, _ []string) error {
 func zooKeeperEndSessionCommand() *cli.Command {
 	return &cli.Command{
 		Name: "end-session", Summary: "End a ZooKeeper session and release its locks", Arguments: "ID", MinArgs: 1, MaxArgs: 1,
-		Details:  "Its ephemeral znodes are deleted at once, so stop the client's work first. Requires\noperator:write.",
+		Details: `The session's ephemeral znodes are deleted at once, so another client can acquire its
+locks. First make sure that the session's client has stopped the work that those locks
+protect. Requires operator:write.`,
 		Examples: []cli.Example{{Description: "End the session of a hung lock holder", Line: "muster zookeeper end-session 0x2a"}},
 		New:      func() cli.Runner { return &zooKeeperEndSession{} },
 	}
@@ -162,9 +165,10 @@ func (r *zooKeeperEndSession) Run(streams cli.Streams, args []string) error {
 
 func zooKeeperStatusCommand() *cli.Command {
 	return &cli.Command{
-		Name:     "status",
-		Summary:  "Show the zxid and size of the ZooKeeper store",
-		Details:  "Bytes is the size that counts against zookeeper.quota_bytes. Requires operator:read.",
+		Name:    "status",
+		Summary: "Show the zxid and size of the ZooKeeper store",
+		Details: `The Bytes field of the output is the size that counts against zookeeper.quota_bytes.
+Requires operator:read.`,
 		Examples: []cli.Example{{Description: "Show the status", Line: "muster zookeeper status"}},
 		New:      func() cli.Runner { return &zooKeeperStatusRunner{} },
 	}
