@@ -42,9 +42,9 @@ LIMIT_GUEST    = 2h
 LIMIT_DIST     = 30m
 LIMIT_RELEASE  = 1h
 
-# lint, test and docs use Go's defaults, and so share a build cache with a contributor's "go build" and "go test".
+# lint, test, docs and released-names use Go's defaults, and so share a build cache with a contributor's "go build" and "go test".
 # With any other target, the flags are those of .ci/run and of releases, which share another.
-ifneq ($(filter-out lint test docs help,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(filter-out lint test docs released-names help,$(or $(MAKECMDGOALS),all)),)
 export CGO_ENABLED ?= 0
 export GOFLAGS     ?= -trimpath -gcflags=all=-dwarf=false
 endif
@@ -55,7 +55,7 @@ torture faults chaos: export MUSTER_TEST_SEED ?= $(shell date +%s)
 # GNU timeout, if it is installed, stops what hangs outside of a test.
 TIMEOUT ?= $(if $(shell command -v timeout),timeout $(1))
 
-.PHONY: all help build test race lint fuzz planted bench bench-dns bench-etcd etcd kubernetes moving frameworks bench-zookeeper zookeeper soak aging simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image guest dist release vulncheck
+.PHONY: all help build test race lint fuzz planted bench bench-dns bench-etcd etcd kubernetes moving frameworks bench-zookeeper zookeeper soak aging simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs released-names screenshot docker image guest dist release vulncheck
 
 all: build lint test
 
@@ -199,6 +199,10 @@ limits:
 docs:
 	go test -count=1 -run Reference ./api ./agent/config ./agent/telemetry ./cmd/muster/internal/commands -update
 	go test -count=1 -run Reference ./api/internal/integration -update
+
+## released-names: append the new names of this release to packaging/released-names.txt
+released-names:
+	MUSTER_TEST_RECORD_NAMES=1 go test -count=1 -p=1 -run '^TestReleased' ./api ./agent/config ./agent/telemetry ./cmd/muster/internal/commands $(E2E)
 
 ## screenshot: regenerate the pictures of the Web UI; requires Chromium
 screenshot:

@@ -1,6 +1,6 @@
 // Package fieldtest tests that a function which converts a service or check definition preserves
 // every field, including fields that are added later. It sets one field at a time, so it also
-// detects swapped fields.
+// detects swapped fields. [Released] tests that no released field, route or other name disappears.
 //
 // The package is for Muster's own tests. It would be internal, except that those tests are in
 // several top-level directories.
