@@ -74,6 +74,8 @@ func TestExitCodes(t *testing.T) {
 			{"members @ -status=failed", 2, ""},
 			{"catalog nodes @ -service=unknown", 0, "No "},
 			{"catalog services @ -node-meta=a=b", 0, "No "},
+			{"catalog instances @ unknown", 0, "is unknown"},
+			{"catalog instances @ -tag=absent web", 0, "No instance"},
 			{"force-leave @ n1", 0, "Warning"},
 			{"operator autopilot wait @ -timeout=0 n1", 1, "quorum"},
 			{"watch @ -type=key -key=a", 0, "null"},
