@@ -50,6 +50,8 @@ func editTraffic(t *testing.T, b *browser) {
 	b.until(`one('.share', 'excluded 0%') && one('.share', 'weight 5 100%')`)
 	b.click(".instance", "web-1")
 	b.until(`one('.why', 'The traffic policy gives it weight 0')`)
+	b.click(".why summary", "Recent changes")
+	b.until(`one('.changes', 'the traffic policy gave it weight 0') && one('.changes', 'the traffic policy stopped giving it weight 0')`)
 
 	a.Put(t, "/v1/agent/check/fail/service:web-2", "")
 	b.until(`one('.problem', 'Failing open') && one('.tally', 'failing open') && one('.share', 'weight 5 100%') && one('.traffic', 'weight 0')`)
