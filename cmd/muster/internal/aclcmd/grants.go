@@ -33,19 +33,25 @@ type grantFlags struct {
 	template, templateFile     cli.ListFlag
 }
 
-// define declares the flags, with prefix before each name. It includes the role flags only if roles
-// is true.
+// define declares the flags, with prefix before each name. The prefix is "append-" for the flags
+// that add to a list, and otherwise empty. define includes the role flags only if roles is true.
 func (g *grantFlags) define(flags *flag.FlagSet, prefix string, roles bool) {
-	flags.Var(&g.policyIDs, prefix+"policy-id", "A policy `ID` or unique prefix. May be repeated.")
-	flags.Var(&g.policyNames, prefix+"policy-name", "A policy `name`. May be repeated.")
-	if roles {
-		flags.Var(&g.roleIDs, prefix+"role-id", "A role `ID` or unique prefix. May be repeated.")
-		flags.Var(&g.roleNames, prefix+"role-name", "A role `name`. May be repeated.")
+	declare := func(value flag.Value, name, usage string) {
+		if prefix != "" {
+			usage = "Like -" + name + ", but adds to the existing list instead of replacing it. " + usage
+		}
+		flags.Var(value, prefix+name, usage)
 	}
-	flags.Var(&g.services, prefix+"service-identity", "A `service` identity, as NAME or NAME:DATACENTER,DATACENTER. May be repeated.")
-	flags.Var(&g.nodes, prefix+"node-identity", "A `node` identity, as NAME:DATACENTER. May be repeated.")
-	flags.Var(&g.template, prefix+"templated-policy", "The `name` of a templated policy. Set its variables with -var.")
-	flags.Var(&g.templateFile, prefix+"templated-policy-file", "A `file` with templated policies and their variables, in HCL or JSON.")
+	declare(&g.policyIDs, "policy-id", "A policy `ID` or unique prefix. May be repeated.")
+	declare(&g.policyNames, "policy-name", "A policy `name`. May be repeated.")
+	if roles {
+		declare(&g.roleIDs, "role-id", "A role `ID` or unique prefix. May be repeated.")
+		declare(&g.roleNames, "role-name", "A role `name`. May be repeated.")
+	}
+	declare(&g.services, "service-identity", "A `service` identity, as NAME or NAME:DATACENTER,DATACENTER. May be repeated.")
+	declare(&g.nodes, "node-identity", "A `node` identity, as NAME:DATACENTER. May be repeated.")
+	declare(&g.template, "templated-policy", "The `name` of a templated policy. Set its variables with -var.")
+	declare(&g.templateFile, "templated-policy-file", "A `file` with templated policies and their variables, in HCL or JSON.")
 }
 
 // defineVariables declares the flag for the variables of a templated policy.

@@ -68,7 +68,7 @@ func nodesCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "nodes",
 		Summary: "List the nodes in the catalog",
-		Details: "Exits with 0 if no node matches, with a notice on standard error.",
+		Details: "If no node matches, the command prints a notice on standard error and still exits with 0.",
 		Examples: []cli.Example{
 			{Description: "Print the full list", Line: "muster catalog nodes"},
 			{Description: "List the nodes that run a service", Line: "muster catalog nodes -service=web"},
@@ -183,7 +183,7 @@ func catalogServicesCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "services",
 		Summary: "List the services in the catalog",
-		Details: "Exits with 0 if no service matches, with a notice on standard error.",
+		Details: "If no service matches, the command prints a notice on standard error and still exits with 0.",
 		Examples: []cli.Example{
 			{Description: "List services with their tags", Line: "muster catalog services -tags"},
 			{Description: "List the services on one node", Line: "muster catalog services -node=web-1"},

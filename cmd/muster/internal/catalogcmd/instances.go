@@ -27,12 +27,13 @@ func instancesCommand() *cli.Command {
 		Details: `The status is the worst status among the checks of the instance and of its node. An
 instance that was taken out of service has the status "maintenance" or "drained".
 
-The weight is the one that applies now, after the instance's status and the service's
-traffic policy. It is 0 for an instance that service discovery excludes. To see the
-resulting shares of the traffic, use "muster traffic show".
+The weight is the one that applies now, given the instance's status and the service's
+traffic policy. It is 0 for a critical or drained instance, unless the policy fails open
+and therefore keeps critical instances in service. To see the resulting shares of the
+traffic, use "muster traffic show".
 
-Exits with 0 if no instance matches or the service is unknown, with a notice on standard
-error.`,
+If no instance matches or the service is unknown, the command prints a notice on standard
+error and still exits with 0.`,
 		Examples: []cli.Example{
 			{Description: "Show where a service runs", Line: "muster catalog instances web"},
 			{Description: "List the healthy instances that have a tag", Line: "muster catalog instances -passing -tag=v2 web"},
