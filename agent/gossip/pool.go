@@ -134,6 +134,9 @@ func newPool(cfg Config) (*Pool, error) {
 		connect: new(net.Dialer).DialContext, starvation: &starvation{interval: timing.ProbeInterval}, throttle: p.throttle,
 		arrived: p.packetArrived, logger: slog.New(limitedHandler{cfg.Logger.Handler(), limit}),
 	}
+	if cfg.wan {
+		p.transport.labels = []metrics.Label{{Name: "network", Value: "wan"}}
+	}
 	p.foreign = &foreignClusters{common: c, admission: p.admission, blocked: blocked, droppedAddrs: map[netip.AddrPort]dropped{}, relatives: map[netip.AddrPort]Relative{}, lingering: members{}}
 	p.replaced = &replacements{common: c, exchanging: map[netip.AddrPort]bool{}}
 	p.crashes = &crashDetector{common: c, dial: p.transport.dial, probing: newKeyedTasks(tasks, maxProbes)}
@@ -185,9 +188,7 @@ func (p *Pool) listConfig(cfg Config) *memberlist.Config {
 			IP: prefix.Addr().AsSlice(), Mask: net.CIDRMask(prefix.Bits(), prefix.Addr().BitLen()),
 		})
 	}
-	if cfg.wan {
-		c.MetricLabels = []metrics.Label{{Name: "network", Value: "wan"}}
-	}
+	c.MetricLabels = p.transport.labels
 	d := delegate{p}
 	c.Delegate, c.Events, c.Conflict, c.Merge, c.Ping, c.Alive = d, d, d, d, d, d
 	c.Logger = newLibraryLog(p.logger, p.limit)

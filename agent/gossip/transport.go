@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	metrics "github.com/hashicorp/go-metrics/compat"
 	"github.com/hashicorp/memberlist"
 
 	"github.com/muster-sd/muster/agent/errno"
@@ -47,7 +48,8 @@ type transport struct {
 	throttle   func(packet []byte) // called after each packet is sent; may block
 	arrived    func(at time.Time)  // called for each accepted packet; must not block
 
-	nameDigest []byte // the response to wireIdentify; nil in a LAN pool
+	labels     []metrics.Label // of the pool's metrics; nil in a LAN pool
+	nameDigest []byte          // the response to wireIdentify; nil in a LAN pool
 }
 
 // PacketConn is the part of [net.UDPConn] that a pool uses.
@@ -287,6 +289,8 @@ func (t *transport) readPackets() {
 			continue
 		}
 		t.arrived(at)
+		// memberlist leaves this metric to its transport.
+		metrics.IncrCounterWithLabels([]string{"memberlist", "udp", "received"}, float32(n), t.labels)
 		packet := &memberlist.Packet{Buf: append([]byte{}, buf[:n]...), From: net.UDPAddrFromAddrPort(from), Timestamp: at}
 		select {
 		case t.packets <- packet:

@@ -38,17 +38,22 @@ func TestLibraryMetricsOfTheSamplesMove(t *testing.T) {
 	server.Put(t, "/v1/kv/a-key", "x")
 	client := c.AddClient("c1")
 	agenttest.Eventually(t, "the client has joined", func() error { return client.WriteKey(t.Context(), "a-key", "y") })
-	// Probes without a reply raise the gossip health score.
-	c.Net.Part([]string{server.Name}, []string{client.Name})
-	defer c.Net.Heal()
-
-	for _, name := range slices.Compact(names) {
+	awaitValue := func(name string) {
 		agenttest.Eventually(t, name+" has a value", func() error {
 			if hasValue(scrape(t, server), name) || hasValue(scrape(t, client), name) {
 				return nil
 			}
 			return errors.New("it is zero or missing; has the library renamed it?")
 		})
+	}
+	// The library leaves this metric to Muster's own gossip transport.
+	awaitValue("consul_memberlist_udp_received")
+
+	// Probes without a reply raise the gossip health score.
+	c.Net.Part([]string{server.Name}, []string{client.Name})
+	defer c.Net.Heal()
+	for _, name := range slices.Compact(names) {
+		awaitValue(name)
 	}
 }
 
