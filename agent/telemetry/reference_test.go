@@ -23,10 +23,13 @@ const referenceIntroduction = `# Metrics reference
 
 This page lists the metrics that an agent can report. [Monitoring](monitoring.md) explains how to collect them, and which ones to alert on.
 
-- The first column has the name in the Prometheus format. The second column has the name in JSON and statsd. In those two formats, the name of a gauge
-  also contains the host name, unless you set 'telemetry.disable_hostname'.
-- A **counter** is a total since the agent started, and a **gauge** is a current value. A **summary** has the 0.5, 0.9 and 0.99 quantiles of recent
-  values, and the series '_sum' and '_count'.
+- The first column has the name in the Prometheus format, and the second column has the name in JSON and statsd. If you set 'telemetry.metrics_prefix',
+  its value replaces the prefixes 'consul' and 'muster'.
+- In JSON and plain statsd, the name of a gauge also contains the host name, unless you set 'telemetry.disable_hostname'. Plain statsd has no labels,
+  so the agent appends their values to the name.
+- A **gauge** is a current value. In the Prometheus format, a **counter** is a total since the agent started, and a **summary** has the 0.5, 0.9 and 0.99
+  quantiles of recent values, with the series '_sum' and '_count'.
+- JSON reports counters and summaries for the last complete interval of 10 seconds. A statsd server receives what was recorded since the previous push.
 - Durations are in milliseconds, unless the meaning names another unit. The exception is a Prometheus name that ends in '_seconds'.
 - Some metrics appear only after their first value was recorded, or only if their feature is in use. Only servers report the metrics of Raft and of the stored data.
 - The Prometheus format also has the standard 'go_*' and 'process_*' series of the Prometheus client library, which this page does not list.
