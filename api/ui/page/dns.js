@@ -29,7 +29,8 @@ const longestName = 253;
 // the service. kind is "service" or "weighted".
 function dnsName(service, kind, domain) {
   const name = [service, kind, remote, domain].filter(Boolean).join('.');
-  const reachable = !remote || (isLabel(remote) && (!keywords.includes(remote) || (remote === 'weighted' && kind === 'service')));
+  const label = remote?.toLowerCase();
+  const reachable = !label || (isLabel(label) && (!keywords.includes(label) || (label === 'weighted' && kind === 'service')));
   return isLabel(service) && reachable && name.length <= longestName && name;
 }
 

@@ -31,7 +31,7 @@ const worse = (a = 'passing', b = 'passing') => (order[b] < order[a] ? b : a);
 function rowOf(node, sharedNodes) {
   const shared = sharedNodes?.find((s) => s.Name === node.Name);
   const members = shared && !moment.at && (shared.Members || []); // the members of a shared node are unknown for a past point in time
-  const status = worse(node.Status, node.Available < total(node) ? 'warning' : 'passing');
+  const status = worse(node.Status, node.Critical > 0 ? 'warning' : 'passing');
   return { ...node, key: node.Name, shared, members, Status: members?.length === 0 ? 'critical' : status };
 }
 

@@ -54,6 +54,12 @@ export function link(view, name = '', query = {}) {
 
 const format = (view, name, query) => `#/${view}${name && `/${encodeURIComponent(name).replaceAll('%2F', '/')}`}${String(query) && `?${query}`}`;
 
+// replace goes to an address without adding to the browser's history.
+export function replace(address) {
+  window.history.replaceState(null, '', address);
+  window.dispatchEvent(new Event('hashchange'));
+}
+
 // urlFilter returns a filter's value in the URL, and a function that changes it without adding to
 // the browser's history.
 export function urlFilter(key = 'filter', initial = '') {
@@ -61,8 +67,7 @@ export function urlFilter(key = 'filter', initial = '') {
     const { view, name, query } = current();
     if (value === initial) query.delete(key);
     else query.set(key, value);
-    window.history.replaceState(null, '', format(view, name, query));
-    window.dispatchEvent(new Event('hashchange'));
+    replace(format(view, name, query));
   };
   return [current().query.get(key) || initial, set];
 }

@@ -10,7 +10,7 @@ import { html, useEffect, useMemo, useState } from './html.js';
 import { moment, useLive, usePaced, useRead } from './live.js';
 import { Overview } from './overview.js';
 import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, codes, matches, missing, none, pairs, useNarrow } from './parts.js';
-import { go, link, urlFilter } from './route.js';
+import { link, replace, urlFilter } from './route.js';
 import { count, serviceLabel, short } from './words.js';
 import { Reasons } from './reasons.js';
 import { SharedBadge, isShared } from './shared.js';
@@ -90,7 +90,7 @@ function Service({ name, query }) {
     next.delete('instance');
     keys.forEach((key) => next.append('instance', key));
     if (keys.length === 0 && entries.length === 1) next.set('instance', ''); // or the only instance would stay expanded
-    go(link('services', name, next));
+    replace(link('services', name, next));
   };
   useEffect(() => { // a link can name an instance far down the list
     if (query.has('instance')) document.querySelector('.instance[aria-expanded="true"]')?.scrollIntoView({ block: 'center' });

@@ -143,7 +143,7 @@ func linkInstances(t *testing.T, b *browser) {
 		b.call("Page.reload", nil)
 		b.until(`!window.beforeReload && one('.search').value === 'w' && one('.narrow').value === '192' && !one('img')`)
 		b.expectTexts(expanded, address)
-		b.eval(`history.back()`)
+		b.click(".instance", address)
 		b.until(`all('.instance[aria-expanded=false]').length === 4`)
 	}
 	b.click(".instance", "192.0.2.1:1")
@@ -157,6 +157,10 @@ func linkInstances(t *testing.T, b *browser) {
 	b.until(`one('h1', 'b/a')`)
 	b.click("a.instance", "web")
 	b.expectTexts(expanded, "192.0.2.1:2")
+	b.click(".instance", "192.0.2.1:3")
+	b.expectTexts(expanded, "192.0.2.1:2", "192.0.2.1:3")
+	b.eval(`history.back()`)
+	b.until(`one('h1', 'b/a')`)
 	b.open("#/services/web?instance=" + url.QueryEscape("e/f/é ?#&=+%2F"+markup))
 	b.expectTexts(expanded, "192.0.2.1:4")
 
