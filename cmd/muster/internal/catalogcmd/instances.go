@@ -2,11 +2,14 @@ package catalogcmd
 
 import (
 	"cmp"
+	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -25,12 +28,13 @@ func instancesCommand() *cli.Command {
 		MinArgs:   1,
 		MaxArgs:   1,
 		Details: `The status is the worst status among the checks of the instance and of its node. An
-instance that was taken out of service has the status "maintenance" or "drained".
+instance that was taken out of service has the status "maintenance" or "drained". The
+status "excluded" means that the service's traffic policy gives the instance weight 0.
 
-The weight is the one that applies now, given the instance's status and the service's
-traffic policy. It is 0 for a critical or drained instance, unless the policy fails open
-and therefore keeps critical instances in service. To see the resulting shares of the
-traffic, use "muster traffic show".
+The weight is the one that applies now, given the instance's status and the traffic
+policy. It is 0 for an unavailable instance. If the policy has percentages, they are
+converted to weights that are relative to the listed instances, so the numbers depend on
+-tag, -passing and -filter. To see the shares of the traffic, use "muster traffic show".
 
 If no instance matches or the service is unknown, the command prints a notice on standard
 error and still exits with 0.`,
@@ -57,7 +61,7 @@ type listedInstance struct {
 	api.ServiceEntry
 	// Drained is true if a drain or a traffic policy excludes the instance. FailOpen is true if the
 	// policy ignores failing checks, because too few instances of the service are healthy.
-	Drained, FailOpen bool `json:",omitempty"`
+	Drained, FailOpen bool
 }
 
 func (r *instancesRunner) Define(flags *flag.FlagSet) {
@@ -71,6 +75,9 @@ func (r *instancesRunner) Define(flags *flag.FlagSet) {
 
 func (r *instancesRunner) Run(streams cli.Streams, args []string) error {
 	service := args[0]
+	if service == "" {
+		return errors.New("the name of the service is empty")
+	}
 	filter, err := cli.ReadData(r.filter, streams.In)
 	if err != nil {
 		return err
@@ -97,28 +104,32 @@ func (r *instancesRunner) Run(streams cli.Streams, args []string) error {
 			return err
 		}
 	}
+	// Take the notice now, because ACLs can also filter the search for a similar name below.
+	var aclNotice strings.Builder
+	r.connection.HintFiltered(&aclNotice, len(registered), instancePermissions)
 	switch {
+	case len(registered) == 0 && aclNotice.Len() > 0:
+		fmt.Fprintf(streams.Err, "No instance of %q is visible.\n", service)
+		printSuggestion(streams.Err, similarService(&r.connection, service))
 	case len(registered) == 0:
 		fmt.Fprintf(streams.Err, "The service %q is unknown: no instance of it was found.\n", service)
+		printSuggestion(streams.Err, similarService(&r.connection, service))
 	case len(instances) == 0:
 		fmt.Fprintf(streams.Err, "No instance of %q matches. To list all its instances, omit -tag, -passing and -filter.\n", service)
 	}
-	// This notice must precede the search for a similar name, whose results ACLs can also filter.
-	r.connection.HintFiltered(streams.Err, len(registered), instancePermissions)
-	if len(registered) == 0 {
-		printSuggestion(streams.Err, similarService(&r.connection, service))
-	}
+	fmt.Fprint(streams.Err, aclNotice.String())
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, cli.NonNil(instances))
 	}
-	if len(instances) > 0 {
-		printInstances(streams.Out, instances)
+	if len(instances) == 0 {
+		return nil
 	}
-	return nil
+	return printInstances(streams.Out, instances)
 }
 
-// fetch returns the instances of a service that the query parameters select.
-func (r *instancesRunner) fetch(service string, parameters url.Values) ([]listedInstance, error) {
+// fetch returns the instances of a service that the query parameters select. It does not decode
+// them, because the client library's types would drop some of their fields from the JSON output.
+func (r *instancesRunner) fetch(service string, parameters url.Values) ([]json.RawMessage, error) {
 	config, err := r.connection.Config()
 	if err != nil {
 		return nil, err
@@ -126,7 +137,7 @@ func (r *instancesRunner) fetch(service string, parameters url.Values) ([]listed
 	if r.connection.Stale {
 		parameters.Set("stale", "")
 	}
-	var instances []listedInstance
+	var instances []json.RawMessage
 	err = r.connection.CallJSON(config, http.MethodGet, "/v1/health/service/"+url.PathEscape(service), parameters, nil, &instances)
 	if err != nil {
 		return nil, fmt.Errorf("cannot list the instances of %q: %w", service, err)
@@ -134,13 +145,18 @@ func (r *instancesRunner) fetch(service string, parameters url.Values) ([]listed
 	return instances, nil
 }
 
-func printInstances(w io.Writer, instances []listedInstance) {
+func printInstances(w io.Writer, instances []json.RawMessage) error {
 	rows := [][]string{{"Node", "ID", "Address", "Status", "Weight", "Tags"}}
-	for _, in := range instances {
+	for _, raw := range instances {
+		var in listedInstance
+		if err := json.Unmarshal(raw, &in); err != nil {
+			return fmt.Errorf("cannot decode the response: %w", err)
+		}
 		status, weight := in.statusAndWeight()
 		rows = append(rows, []string{in.Node.Node, in.Service.ID, in.address(), status, strconv.Itoa(weight), strings.Join(in.Service.Tags, ",")})
 	}
 	cli.PrintTable(w, rows, cli.TableGap)
+	return nil
 }
 
 // address returns the instance's socket path, or its address and port. An instance without an
@@ -158,12 +174,17 @@ func (in *listedInstance) statusAndWeight() (string, int) {
 		FailOpen:   in.FailOpen,
 	}
 	for _, check := range in.Checks {
-		entry.Checks = append(entry.Checks, &health.Check{Status: health.Status(check.Status)})
+		entry.Checks = append(entry.Checks, &health.Check{
+			ID: check.CheckID, Name: check.Name, ServiceID: check.ServiceID, Type: check.Type, Status: health.Status(check.Status),
+		})
 	}
 	weight, _ := entry.Weight(false)
 	switch worst := entry.Worst(); {
-	case in.Drained: // comes first, because a drain also adds a check with the ID of maintenance mode
+	case entry.HasDrain():
 		return "drained", weight
+	case slices.ContainsFunc(entry.Checks, func(c *health.Check) bool { return c.Type == health.TypeDrain }):
+		return "excluded", weight
+	// This case must follow those two, because their check has the ID of a maintenance check.
 	case in.Checks.AggregatedStatus() == api.HealthMaint:
 		return api.HealthMaint, weight
 	case in.FailOpen && worst != health.Passing:

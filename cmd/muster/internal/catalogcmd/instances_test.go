@@ -3,6 +3,7 @@ package catalogcmd
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -33,6 +34,8 @@ func TestCatalogInstances(t *testing.T) {
 	register("n4", `"Service": "db", "Port": 5432`)
 	register("n6", `"Service": "a/b ?#%", "ID": "x\u001b[2J", "Tags": ["one\ntwo"]`, "unknown", "passing")
 	register("n7", `"Service": "queue"`, "unknown", "critical")
+	register("n8", `"Service": "batch"`)
+	runLine("", "drain", "-http-addr="+a.HTTP, "-force", "-node=n8")
 	a.Put(t, "/v1/traffic/db", `{"MinHealthyPercent": 100}`)
 	a.Put(t, "/v1/agent/service/register", `{"Name": "cache", "Address": "cache.example"}`)
 	a.Put(t, "/v1/agent/service/maintenance/cache?enable=true", "")
@@ -52,7 +55,7 @@ func TestCatalogInstances(t *testing.T) {
 			"n1    web-1  192.0.2.1:80      passing   10      v1,blue",
 			"n2    web-2  [2001:db8::2]:81  warning   2       v1",
 			"n3    web-3  192.0.2.1:82      critical  0",
-			"n4    web-4  /run/web.sock     drained   0       old",
+			"n4    web-4  /run/web.sock     excluded  0       old",
 			"n5    web-5  192.0.2.1         passing   7       canary",
 		)}},
 		{"all of several tags", []string{"web", "-tag=v1", "-tag=blue"}, first},
@@ -62,6 +65,10 @@ func TestCatalogInstances(t *testing.T) {
 			"Node  ID  Address         Status                Weight  Tags",
 			"n3    db  192.0.2.1:5432  critical, fails open  10",
 			"n4    db  192.0.2.1:5432  passing               1",
+		)}},
+		{"drained", []string{"batch"}, clitest.Want{Out: clitest.Lines(
+			"Node  ID     Address    Status   Weight  Tags",
+			"n8    batch  192.0.2.1  drained  0",
 		)}},
 		{"maintenance", []string{"cache"}, clitest.Want{Out: clitest.Lines(
 			"Node   ID     Address        Status       Weight  Tags",
@@ -79,6 +86,7 @@ func TestCatalogInstances(t *testing.T) {
 		{"misspelled", []string{"wbe"}, clitest.Want{Err: "The service \"wbe\" is unknown: no instance of it was found.\nDid you mean \"web\"?"}},
 		{"unknown with a selector", []string{"-passing", "-format=json", "mail"}, clitest.Want{Out: "[]\n", Err: `The service "mail" is unknown`}},
 		{"a DNS name", []string{"web.service.consul"}, clitest.Want{Err: `Did you mean "web"?`}},
+		{"empty name", []string{""}, clitest.Want{Err: "the name of the service is empty", Code: 1}},
 		{"invalid filter", []string{"-filter=Colour == red", "web"}, clitest.Want{Err: "Colour", Code: 1}},
 		{"unknown datacenter", []string{"-datacenter=east", "web"}, clitest.Want{Err: `cannot list the instances of "web"`, Code: 1}},
 	} {
@@ -93,6 +101,22 @@ func TestCatalogInstances(t *testing.T) {
 	if err := json.Unmarshal([]byte(got.Out), &listed); err != nil || len(listed) != 1 || listed[0].Service.ID != "web-4" || !listed[0].Drained {
 		t.Errorf("got %+v (%v), want the drained instance web-4 as JSON", got, err)
 	}
+}
+
+func TestCatalogInstancesPrintsAllFieldsAsJSON(t *testing.T) {
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/health/service/web": {Body: `[{"Checks": [{"Interval": "7s"}]}]`}})
+	got := runLine("", "catalog", "instances", "-http-addr="+stub.Address(), "-format=json", "web")
+	if got.Code != 0 || !strings.Contains(got.Out, `"Interval": "7s"`) {
+		t.Errorf("got %+v, want the field Interval, which the client library's types lack", got)
+	}
+}
+
+func TestCatalogInstancesDoesNotCallAHiddenServiceUnknown(t *testing.T) {
+	stub := clitest.NewAgent(t, map[string]clitest.Response{
+		"GET /v1/health/service/web": {Header: http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}}, Body: "[]"},
+	})
+	runLine("", "catalog", "instances", "-http-addr="+stub.Address(), "-token=t", "web").
+		Check(t, clitest.Want{Err: "No instance of \"web\" is visible.\nACLs hide some results"})
 }
 
 func TestCatalogInstancesAllowsStaleReads(t *testing.T) {

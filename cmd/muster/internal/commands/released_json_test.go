@@ -76,6 +76,7 @@ func otherFields(t *testing.T, s *source) map[string][]string {
 		// These commands print the agent's response, or a part of it, without decoding it.
 		"bridge list":        s.fieldsOf(server, "bridgeInfo", "[]"),
 		"bridge read":        s.fieldsOf(server, "bridgeInfo", ""),
+		"catalog instances":  s.fieldsOf(server, "serviceEntry", "[]"),
 		"etcd get":           s.returnedBy(server, "readEtcdKey", ""),
 		"etcd leases":        s.returnedBy(server, "listEtcdLeases", ".Leases"),
 		"etcd ls":            s.returnedBy(server, "listEtcdKeys", ".Keys"),
