@@ -87,8 +87,7 @@ func TestReadersBeyondTheLimits(t *testing.T) {
 	})
 }
 
-// TestMemoryOfReaders verifies the memory limit that docs/sizing.md states for a server's notes of
-// readers.
+// TestMemoryOfReaders verifies that the memory of a server's notes of readers is limited.
 func TestMemoryOfReaders(t *testing.T) {
 	before, all := liveHeap(), NewReaders()
 	for agent := range 10_000 {

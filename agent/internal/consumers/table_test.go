@@ -328,8 +328,8 @@ func liveHeap() int {
 	return int(stats.HeapAlloc)
 }
 
-// TestFloodStaysWithinTheMemory verifies that a flood of lookups keeps the table within the memory
-// limits that docs/sizing.md states.
+// TestFloodStaysWithinTheMemory verifies that a flood of lookups keeps the table within its memory
+// limits.
 func TestFloodStaysWithinTheMemory(t *testing.T) {
 	long := strings.Repeat("x", 1000)
 	for channel, limit := range map[consumer.Channel]int{consumer.DNSAddresses: 2_700_000, consumer.HTTP: 5_000_000} {
