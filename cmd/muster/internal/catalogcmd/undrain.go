@@ -24,8 +24,8 @@ that were started separately for instances on that node.
 With -wait, the command ends the drain only once the node or instance is registered, has
 no critical check, and has passed its checks since the command began. The agent runs
 network checks, such as HTTP and TCP checks, immediately instead of at their next
-interval. A check in the warning state is accepted, unless that check is known to have
-been passing before the drain.
+interval. A check in the warning state is accepted, unless the command knows that the
+check was passing or did not exist before the drain.
 
 If the wait times out, the drain stays in place and the command exits with 2. With -wait,
 the token also needs node:read and service:read.`,
