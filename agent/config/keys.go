@@ -104,8 +104,6 @@ func Keys() []Key {
 	return append([]Key(nil), keys...)
 }
 
-const ()
-
 // Ranges that several keys share. They must not be modified.
 var (
 	natural   = &Range{0, math.MaxInt}
@@ -141,7 +139,7 @@ var agentKeys = []Key{
 	{Path: "bootstrap", Type: Bool, Flag: "bootstrap", Usage: "allow this server to elect itself leader"},
 	{Path: "bootstrap_expect", Type: Int, Range: natural, Flag: "bootstrap-expect", Usage: "`number` of servers to wait for before the first election"},
 	{Path: "shared_node", Type: String, Flag: "shared-node", Usage: "`name` of a shared node, which is a catalog node that several servers manage together. Services that are registered over HTTP at this server then belong to the shared node instead of the server's own node", Reloadable: true},
-	{Path: "shared_node_check_cidrs", Type: Strings, Usage: "CIDR blocks that the health checks of services on the shared node (see `shared_node`) may connect to. By default, they may connect to any address except loopback and cloud metadata addresses", Reloadable: true},
+	{Path: "shared_node_check_cidrs", Type: Strings, Usage: "CIDR blocks that the health checks of services on the shared node (see `shared_node`) may connect to. By default, they may connect to any address except loopback, link-local and cloud metadata addresses. They may never send requests to a port of a Muster server", Reloadable: true},
 	{Path: "data_dir", Type: String, Flag: "data-dir", Usage: "`directory` in which the agent stores its state"},
 	{Path: "pid_file", Type: String, Flag: "pid-file", Usage: "`file` to write the process ID to"},
 	{Path: "protocol", Type: Int, Range: &Range{2, 3}, Flag: "protocol", Usage: "agent protocol `version`", Support: Ignored},
@@ -224,7 +222,7 @@ var agentKeys = []Key{
 	{Path: "dns_config.node_ttl", Type: Duration, Usage: "TTL of node records", Reloadable: true},
 	{Path: "dns_config.service_ttl", Type: DurationMap, Usage: "TTL of service records by service name; a trailing `*` matches any suffix", Reloadable: true},
 	{Path: "dns_config.enable_truncate", Type: Bool, Usage: "set the TC (truncated) bit when records are omitted", Reloadable: true},
-	{Path: "dns_config.only_passing", Type: Bool, Usage: "exclude instances with a check in the warning state from DNS answers, in addition to critical instances", Reloadable: true},
+	{Path: "dns_config.only_passing", Type: Bool, Usage: "exclude instances with a check in the warning state from DNS answers and xDS endpoints, in addition to critical instances", Reloadable: true},
 	{Path: "dns_config.udp_answer_limit", Type: Int, Usage: "maximum number of records in a UDP response to a client without EDNS", Range: natural, Reloadable: true},
 	{Path: "dns_config.a_record_limit", Type: Int, Usage: "maximum number of address records in a response; 0 means unlimited", Range: natural, Reloadable: true},
 	{Path: "dns_config.disable_compression", Type: Bool, Usage: "disable DNS name compression", Reloadable: true},

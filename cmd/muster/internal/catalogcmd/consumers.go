@@ -33,9 +33,9 @@ datacenter. Long lists are summarized. Each client has one of these states:
   - disconnected: an xDS client has lost its stream, and keeps its last list.
 
 With -wait, the command exits with 0 once no client is behind and no client's state is
-unknown. It exits with 2 if that does not happen in time. Waiting cannot help some kinds
-of clients, such as those that ignore health. The command does not wait for those
-clients, and names their kinds in its result.
+unknown. It exits with 2 if that does not happen in time. Some kinds of clients, such as
+those that ignore health, may keep using an unavailable instance even after a successful
+wait. The command names those kinds in its result.
 
 The token needs service:write.`,
 		Examples: []cli.Example{

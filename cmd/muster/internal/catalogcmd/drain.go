@@ -36,9 +36,9 @@ particular tag is allowed, but the command prints a warning.
 
 With -wait, the command exits with 0 once the clients of every affected service have
 received an instance list without the drained instances. It exits with 2 if that does not
-happen in time. Waiting cannot help some kinds of clients, such as those that ignore
-health. The command does not wait for those clients, and names their kinds in its result.
-See "muster consumers".
+happen in time. Some kinds of clients, such as those that ignore health, may keep using a
+drained instance even after a successful wait. The command names those kinds in its
+result. See "muster consumers".
 
 Draining a node requires node:write, and draining an instance requires service:write. If
 the token lacks service:read on an affected service, the output shows a pseudonym instead

@@ -20,10 +20,10 @@ func leaveCommand() *cli.Command {
 deregistered. If the token has operator:read, the command warns first when the cluster
 would lose quorum.
 
-If the agent is one of the last two voting servers, it first waits up to six seconds for
-another running server to catch up and become a voter. If no server does so and the agent
-is the last running voter, the agent stops without leaving the cluster, so that it keeps
-its vote. The command then fails.`,
+If the agent is one of the last two running voters, and another running server is not a
+voter yet, the agent first waits up to six seconds for that server to become a voter. If
+that does not happen and the agent is the last running voter, the agent stops without
+leaving the cluster, so that it keeps its vote. The command then fails.`,
 		Examples: []cli.Example{{Description: "Stop the local agent", Line: "muster leave"}},
 		New:      func() cli.Runner { return &leaveRunner{} },
 	}

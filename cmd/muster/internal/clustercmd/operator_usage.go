@@ -25,8 +25,8 @@ func usageCommand() *cli.Command {
 			Name:    "instances",
 			Summary: "Count services and their instances",
 			Details: `Shows both billable and service mesh instances by default. "Billable" is Consul's term
-for ordinary instances: all except those of the service mesh and of the built-in service
-"consul", which lists the servers.`,
+for ordinary instances: all except the proxies and gateways of a service mesh, and the
+built-in service "consul", which lists the servers.`,
 			Examples: []cli.Example{
 				{Description: "Count in the local datacenter", Line: "muster operator usage instances"},
 				{Description: "Count in every datacenter", Line: "muster operator usage instances -all-datacenters"},

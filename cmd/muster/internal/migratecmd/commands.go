@@ -26,9 +26,9 @@ func Commands() []*cli.Command {
 IDs and token secrets. One round of comparing and copying is called a pass. The command
 keeps no local state, so it can be stopped and run again at any time.
 
-From the first pass until -finish, Consul remains the owner of the keys, ACL objects and
-prepared queries, and Muster rejects writes to them. -handover makes Muster the owner of
-the keys with one prefix before then.
+From the first pass until -finish, Consul remains the owner of all keys, and of the ACL
+objects and prepared queries that were copied from it. Muster rejects writes to that data.
+To make Muster the owner of the keys with one prefix earlier, use -handover.
 
 The -from flags apply to Consul. The other connection flags and the environment apply to
 Muster. Both tokens must be management tokens.
