@@ -24,9 +24,10 @@ the files on all hosts after each one, for example with "muster setup push DIR":
     issue    reissues all certificates from the new CA
     finish   stops trusting the old CA
 
-If DIR was generated with server addresses, the command refuses to run a phase until the
-files of the previous phase have been pushed to every host. If a phase or its push is
-interrupted, repeat both the phase and the push.`,
+If you gave "muster tls bootstrap" the servers' addresses, this command expects you to
+install the files with "muster setup push". It then refuses to run a phase until the files
+of the previous phase have been pushed to every host. If a phase or the push after it is
+interrupted, repeat both.`,
 		Examples: []cli.Example{{Description: "Begin a rotation", Line: "muster tls rotate-ca -phase=trust cluster && muster setup push cluster"}},
 		New:      func() cli.Runner { return &tlsRotateRunner{} },
 	}
