@@ -48,8 +48,10 @@ type transport struct {
 	throttle   func(packet []byte) // called after each packet is sent; may block
 	arrived    func(at time.Time)  // called for each accepted packet; must not block
 
-	labels     []metrics.Label // of the pool's metrics; nil in a LAN pool
-	nameDigest []byte          // the response to wireIdentify; nil in a LAN pool
+	// labels are added to the metrics of the WAN pool. They are nil in a LAN pool.
+	labels []metrics.Label
+
+	nameDigest []byte // the response to wireIdentify; nil in a LAN pool
 }
 
 // PacketConn is the part of [net.UDPConn] that a pool uses.
@@ -289,7 +291,7 @@ func (t *transport) readPackets() {
 			continue
 		}
 		t.arrived(at)
-		// memberlist leaves this metric to its transport.
+		// memberlist records this metric only in its own transport, which this type replaces.
 		metrics.IncrCounterWithLabels([]string{"memberlist", "udp", "received"}, float32(n), t.labels)
 		packet := &memberlist.Packet{Buf: append([]byte{}, buf[:n]...), From: net.UDPAddrFromAddrPort(from), Timestamp: at}
 		select {
