@@ -6,9 +6,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/consul/api"
+	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
@@ -22,11 +25,31 @@ type outcome struct {
 	text string
 }
 
+// check runs the command until its output contains the text, because the agents can need a moment
+// to notice a situation. That run must exit with the documented code. A wrong code is never a reason
+// to repeat the command, or a code that is wrong only sometimes would pass.
+func (want outcome) check(t *testing.T, placeholders *strings.Replacer) {
+	t.Helper()
+	agenttest.Eventually(t, fmt.Sprintf("\"muster %s\" prints %q", want.line, want.text), func() error {
+		got := runLine("", strings.Fields(placeholders.Replace(want.line))...)
+		output := got.Out + got.Err
+		if !strings.Contains(output, want.text) {
+			return fmt.Errorf("it exits with %d and prints:\n%s", got.Code, output)
+		}
+		if got.Code != want.code {
+			t.Errorf("\"muster %s\" exits with %d, want %d; it prints:\n%s", want.line, got.Code, want.code, output)
+		}
+		return nil
+	})
+}
+
 // Scripts depend on the meanings of exit codes, so every release keeps them. The manual documents them
 // in cli-reference.md, in diagnostics-reference.md and in the help of each command.
 //
 // The codes after a signal need a real process. Package e2e tests them in TestE2ESignals,
 // TestE2EMonitorAndLeave and TestE2EEveryCommandInterrupted, and a lost lock in TestE2ELockIsLost.
+// Packages catalogcmd and migratecmd test the codes for a refused registration and for a DNS token
+// that cannot read any service.
 func TestExitCodes(t *testing.T) {
 	for _, test := range []struct {
 		situation string
@@ -64,10 +87,10 @@ func TestExitCodes(t *testing.T) {
 		{"healthy service", withService("passing"), []outcome{
 			{"health @", 0, ""},
 			{"health @ -leader", 0, ""},
-			{"status @", 0, "web"},
+			{"status @", 0, "Nothing needs attention"},
 			{"why @ web", 0, "is available"},
 			{"why @ unknown", 2, "unknown"},
-			{"doctor @", 0, ""},
+			{"doctor @", 0, "errors: 0, warnings: 0, notes: 1"}, // the note is about the held lock
 			{"dns @ web.service.consul", 0, "1 record"},
 			{"dns @ unknown.service.consul", 1, "NXDOMAIN"},
 			{"members @", 0, "alive"},
@@ -89,7 +112,7 @@ func TestExitCodes(t *testing.T) {
 			{"lock @ -timeout=10ms held true", 1, "timed out"},
 			{"exec @ -wait=500ms true", 0, "1 / 1"},
 			{"exec @ -wait=500ms false", 2, "exit code 1"},
-			{"exec @ -wait=500ms -timeout=1s sleep 60", 2, "n1"},
+			{"exec @ -wait=500ms -timeout=1s sleep 60", 2, "0 / 1"},
 			{"exec @ -wait=10ms -node=unknown true", 1, "no node"},
 		}},
 		{"drains", withService("passing"), []outcome{
@@ -100,6 +123,9 @@ func TestExitCodes(t *testing.T) {
 			{"drain @ -force -wait=10s -idle=1ms -grace=0s -id=web", 0, ""},
 			{"why @ web", 1, "drain"},
 			{"undrain @ -id=web", 0, ""},
+			{"services register @ -name=web -id=web-2", 0, ""},
+			{"drain @ -force -id=web-2", 0, ""},
+			{"undrain @ -wait=1m -id=web-2", 0, "Ended the drain"},
 		}},
 		{"states that are no failures", withService("warning"), []outcome{
 			{"status @", 0, "has a warning"},
@@ -111,29 +137,48 @@ func TestExitCodes(t *testing.T) {
 			{"status @", 0, "maintenance"},
 		}},
 		{"failed service", withService("critical"), []outcome{
-			{"status @", 2, "web"},
+			{"status @", 2, "Service web is down"},
 			{"why @ web", 1, "unavailable"},
 			{"doctor @", 2, "ERROR"},
 			{"drain @ -force -id=web", 0, ""},
 			{"undrain @ -wait=100ms -id=web", 2, "critical"},
 		}},
+		{"failed instance beside a healthy one", withService("critical"), []outcome{
+			{"services register @ -name=web -id=web-2", 0, ""},
+			{"status @", 2, "1 of 2"},
+			{"why @ web", 0, "1 of 2"},
+		}},
+		{"instance before its first check result", withStartingInstance, []outcome{
+			{"status @", 0, "is starting"},
+		}},
+		{"last instance removed after a failure", withRemovedService("critical"), []outcome{
+			{"status @", 2, "clients still look it up"},
+		}},
+		{"last instance removed while healthy", withRemovedService("passing"), []outcome{
+			{"status @", 0, "clients still look it up"},
+		}},
+		{"data loss", withDataLoss, []outcome{
+			{"status @", 2, "The servers have lost data"},
+			{"why @ web", 0, "at most until"},
+		}},
 		{"failed agent", withFailedClient, []outcome{
-			{"status @", 2, "c1"},
+			{"status @", 2, "Down: c1"},
 		}},
 		{"one server with a data directory", withServers(1, 0), []outcome{
 			{"doctor @", 1, "few-servers"},
+			{"doctor @ -skip=few-servers", 0, "errors: 0, warnings: 0, notes: 0, skipped findings: 1"},
 		}},
 		{"three servers", withServers(3, 0), []outcome{
-			{"operator autopilot wait @ s2", 0, "s2"},
+			{"operator autopilot wait @ s2", 0, "It is safe to stop s2"},
 		}},
 		{"no quorum", withServers(3, 2), []outcome{
-			{"health @ -leader", 1, "leader"},
+			{"health @ -leader", 1, "no known leader"},
 			{"health @", 0, ""},
 			{"status @", 2, "There is no leader"},
 			{"doctor @", 2, "ERROR"},
 		}},
 		{"no server", withoutServers, []outcome{
-			{"health @ -leader", 1, "leader"},
+			{"health @ -leader", 1, "is not healthy"},
 			{"health @", 0, ""},
 			{"status @", 1, "cannot read the status"},
 			{"why @ web", 1, "cannot explain"},
@@ -144,6 +189,9 @@ func TestExitCodes(t *testing.T) {
 			{"acl explain @ -token=SECRET nonsense read", 2, "nonsense"},
 			{"status @", 1, "ACLs hide all services"},
 			{"doctor @", 2, "operator:read"},
+			{"doctor @ -token=OPERATOR", 1, "NOT CHECKED"},
+			{"doctor @ -token=SECRET", 0, "No problems"},
+			{"status @ -token=READER", 0, "not examined"},
 		}},
 		{"migration", withMigration, []outcome{
 			{"migrate consul @ -verify", 2, "create key a"},
@@ -156,14 +204,7 @@ func TestExitCodes(t *testing.T) {
 			t.Parallel()
 			placeholders := strings.NewReplacer(test.prepare(t)...)
 			for _, want := range test.outcomes {
-				// The agents can need a moment to notice the situation, so the command is repeated.
-				agenttest.Eventually(t, fmt.Sprintf("\"muster %s\" exits with %d and prints %q", want.line, want.code, want.text), func() error {
-					got := runLine("", strings.Fields(placeholders.Replace(want.line))...)
-					if got.Code != want.code || !strings.Contains(got.Out+got.Err, want.text) {
-						return fmt.Errorf("it exits with %d and prints:\n%s%s", got.Code, got.Out, got.Err)
-					}
-					return nil
-				})
+				want.check(t, placeholders)
 			}
 		})
 	}
@@ -206,7 +247,7 @@ func withService(status string) func(*testing.T) []string {
 	return func(t *testing.T) []string {
 		a := agenttest.Start(t, agenttest.HCL("disable_remote_exec = false"))
 		a.Put(t, "/v1/agent/service/register", `{"Name":"web","Port":80,"Check":{"TTL":"1h","Status":"passing"}}`)
-		a.Put(t, "/v1/agent/check/update/service:web", `{"Status":"`+status+`"}`)
+		reportStatus(t, a, status)
 		_, session, err := a.Do(t.Context(), http.MethodPut, "/v1/session/create", strings.NewReader(`{"NodeChecks":[]}`))
 		if err != nil {
 			t.Fatal(err)
@@ -214,6 +255,68 @@ func withService(status string) func(*testing.T) []string {
 		a.Put(t, fmt.Sprintf("/v1/kv/held/.lock?flags=%d&acquire=%s", api.LockFlagValue, clitest.DecodeJSON[struct{ ID string }](t, session).ID), "")
 		return at(a)
 	}
+}
+
+// reportStatus updates the check of the service web, and waits until the catalog has the result.
+func reportStatus(t *testing.T, a *agenttest.Agent, status string) {
+	a.Put(t, "/v1/agent/check/update/service:web", `{"Status":"`+status+`","Output":"reported"}`)
+	agenttest.Eventually(t, "the catalog has the check's result", func() error {
+		_, body, err := a.Do(t.Context(), http.MethodGet, "/v1/health/checks/web", nil)
+		if err == nil && !strings.Contains(body, `"reported"`) {
+			return fmt.Errorf("the checks are %s", body)
+		}
+		return err
+	})
+}
+
+// withStartingInstance starts a server with two instances of the service web. One is healthy, and
+// the check of the other has no result yet.
+func withStartingInstance(t *testing.T) []string {
+	a := agenttest.Start(t)
+	a.Put(t, "/v1/agent/service/register", `{"Name":"web","Port":80}`)
+	a.Put(t, "/v1/agent/service/register", `{"Name":"web","ID":"web-2","Port":81,"Check":{"TTL":"1h"}}`)
+	return at(a)
+}
+
+// withRemovedService deregisters the only instance of the service web, after its check has reported
+// the given status as its first result. A client keeps looking the service up until the test ends.
+func withRemovedService(status string) func(*testing.T) []string {
+	return func(t *testing.T) []string {
+		a := agenttest.Start(t)
+		a.Put(t, "/v1/agent/service/register", `{"Name":"web","Port":80,"Check":{"TTL":"1h"}}`)
+		reportStatus(t, a, status)
+		a.Put(t, "/v1/agent/service/deregister/web", "")
+		var client sync.WaitGroup
+		t.Cleanup(client.Wait)
+		client.Go(func() {
+			for ticks := time.Tick(100 * time.Millisecond); t.Context().Err() == nil; <-ticks {
+				_ = resolveWeb(a) // the service is gone, so every lookup fails
+			}
+		})
+		return at(a)
+	}
+}
+
+// withDataLoss erases the data of the only server. The commands use a client agent that has cached
+// an instance of the service web. No agent owns that instance, so nothing registers it again.
+func withDataLoss(t *testing.T) []string {
+	c := agenttest.StartCluster(t, 1, 1)
+	server, client := c.Servers[0], c.Clients[0]
+	server.Put(t, "/v1/catalog/register", `{"Node":"external","Address":"127.0.0.2","Service":{"Service":"web"}}`)
+	agenttest.Eventually(t, "the client agent resolves web", func() error { return resolveWeb(client) })
+	stop(t, server)
+	server.Wipe()
+	server.JoinVia(client)
+	server.Rerun()
+	return at(client)
+}
+
+func resolveWeb(a *agenttest.Agent) error {
+	reply, err := a.Exchange("udp", new(dns.Msg).SetQuestion("web.service.consul.", dns.TypeA))
+	if err == nil && len(reply.Answer) == 0 {
+		return fmt.Errorf("the reply has no records: %v", reply)
+	}
+	return err
 }
 
 func withFailedClient(t *testing.T) []string {
@@ -242,8 +345,16 @@ func withoutServers(t *testing.T) []string {
 func withACLs(t *testing.T) []string {
 	const secret = "11111111-0000-4000-8000-000000000001"
 	a := agenttest.Start(t, agenttest.Token(secret), agenttest.HCL(fmt.Sprintf(
-		`acl { enabled = true default_policy = "deny" tokens { initial_management = %[1]q agent = %[1]q } }`, secret)))
-	return append(at(a), "SECRET", secret)
+		`acl { enabled = true default_policy = "deny" tokens { initial_management = %[1]q agent = %[1]q dns = %[1]q } }`, secret)))
+	createToken := func(name, secret, rules string) string {
+		a.Put(t, "/v1/acl/policy", fmt.Sprintf(`{"Name":%q,"Rules":%q}`, name, rules))
+		a.Put(t, "/v1/acl/token", fmt.Sprintf(`{"SecretID":%q,"Policies":[{"Name":%q}]}`, secret, name))
+		return secret
+	}
+	operator := createToken("operator", "11111111-0000-4000-8000-000000000002", `operator = "read"`)
+	reader := createToken("reader", "11111111-0000-4000-8000-000000000003",
+		`service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }`)
+	return append(at(a), "SECRET", secret, "OPERATOR", operator, "READER", reader)
 }
 
 // withMigration starts two clusters. The first takes the place of Consul, and has one key.
