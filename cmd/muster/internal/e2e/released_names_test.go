@@ -28,26 +28,38 @@ func TestReleasedPhrases(t *testing.T) {
 	fieldtest.Released(t, sourceTop, "phrase", names)
 }
 
+// firstNamesCommit created the list of released names, with the names of all releases up to 0.13.
+const firstNamesCommit = "941fd505"
+
 // Deleting a line from the list of released names must not be a way to remove a name. The list is
-// therefore compared with its copy in each release that has one.
+// therefore compared with its first version, and with its version in each later release.
 func TestReleasedNamesOnlyGrow(t *testing.T) {
 	const file = "packaging/released-names.txt"
+	git := func(args ...string) (string, error) {
+		output, err := exec.CommandContext(t.Context(), "git", append([]string{"-C", sourceTop}, args...)...).CombinedOutput()
+		return string(output), err
+	}
+	if output, err := git("cat-file", "-e", firstNamesCommit); err != nil {
+		t.Skipf("this test requires Git and the repository's history: %v: %s", err, output)
+	}
 	current := map[string]bool{}
 	for line := range strings.Lines(readPage(t, filepath.Join(sourceTop, file))) {
 		current[strings.TrimSpace(line)] = true
 	}
-	for line := range strings.Lines(readPage(t, filepath.Join(sourceTop, "packaging/releases.txt"))) {
-		release := strings.Fields(line)
-		if len(release) != 3 || release[0] == "#" {
-			continue
+	commits := []string{firstNamesCommit}
+	for _, r := range releases(t) {
+		if r.listsNames {
+			commits = append(commits, r.commit)
 		}
-		listed, err := exec.CommandContext(t.Context(), "git", "-C", sourceTop, "show", release[2]+":"+file).Output()
+	}
+	for _, commit := range commits {
+		listed, err := git("show", commit+":"+file)
 		if err != nil {
-			continue // the release is older than the list, or this copy of the source has no history
+			t.Fatalf("cannot read %s in commit %s: %v: %s", file, commit, err, listed)
 		}
-		for name := range strings.Lines(string(listed)) {
-			if name = strings.TrimSpace(name); !current[name] && !strings.HasPrefix(name, "#") {
-				t.Errorf("%s had the line %q in release %s; restore it, because that file may only grow", file, name, release[0])
+		for line := range strings.Lines(listed) {
+			if name := strings.TrimSpace(line); !current[name] && !strings.HasPrefix(name, "#") {
+				t.Errorf("%s had the line %q in commit %s; restore it, because that file may only grow", file, name, commit)
 			}
 		}
 	}

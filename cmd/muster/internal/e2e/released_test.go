@@ -18,6 +18,7 @@ type release struct {
 	protocol8  bool // whether it has what formats_protocol8_test.go creates
 	protocol9  bool // whether it has what formats_protocol9_test.go creates
 	protocol10 bool // whether it has what formats_protocol10_test.go creates
+	listsNames bool // whether it has packaging/released-names.txt
 }
 
 // releases returns the releases in packaging/releases.txt, oldest first.
@@ -34,6 +35,7 @@ func releases(t *testing.T) (all []release) {
 		}
 		since := func(version ...int) bool { return slices.Compare([]int{major, minor}, version) >= 0 }
 		r := release{version: fields[0], commit: fields[2], diskFormat: 1, stores: since(0, 3), protocol8: since(0, 4), protocol9: since(0, 5), protocol10: since(0, 6)}
+		r.listsNames = since(0, 14)
 		if since(0, 2) {
 			r.diskFormat = 2
 		}
