@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -119,6 +120,62 @@ func TestTransferPassesOver(t *testing.T) {
 		}
 		if next := m.leader(); next != m.others(leader, gone)[0] {
 			t.Errorf("%s leads", next.cfg.ID)
+		}
+	})
+}
+
+// A new server can take over as soon as it has been promoted, even before the next heartbeat.
+func TestTransferToNewVoter(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := gather(t, "", "a")
+		defer m.stop()
+		leader := m.leader()
+		added := m.open("", "b")
+		if err := leader.AddNonvoter(t.Context(), "b"); err != nil {
+			t.Fatal(err)
+		}
+		m.until("the new server has the log", BaseTimeout, func() bool { return leader.FollowerProgress()["b"].Match > 0 })
+		if p := leader.FollowerProgress()["b"]; !p.Fresh {
+			t.Fatalf("the server is not fresh before its admission: %+v", p)
+		}
+		admit(t, added.Node)
+		if err := leader.AddVoter(t.Context(), "b"); err != nil {
+			t.Fatal(err)
+		}
+		if err := leader.TransferLeadership(t.Context(), ""); err != nil {
+			t.Fatal(err)
+		}
+		if next := m.leader(); next != added {
+			t.Errorf("%s leads", next.cfg.ID)
+		}
+	})
+}
+
+// A voter that has lost its Raft state is no candidate beside an intact voter. A transfer to it fails
+// at the first query, even if it has been demoted since it was chosen.
+func TestTransferToWipedVoter(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := gather(t, "", three...)
+		defer m.stop()
+		leader := m.leader()
+		wiped, intact := m.others(leader)[0], m.others(leader)[1]
+		stop(t, wiped.Node)
+		m.start(wiped) // its data was in memory
+		m.until("the leader notices the loss", 10*BaseTimeout, func() bool { return leader.FollowerProgress()[wiped.cfg.ID].Fresh })
+		if got, want := leader.successors(), []string{intact.cfg.ID}; !slices.Equal(got, want) {
+			t.Errorf("the candidates are %v, want %v", got, want)
+		}
+		err := leader.TransferLeadership(t.Context(), wiped.cfg.ID)
+		if err == nil || !strings.Contains(err.Error(), "has lost its Raft state") || !leader.Leading() {
+			t.Errorf("the transfer returned %v, and Leading is %t; want a refusal that keeps the leader", err, leader.Leading())
+		}
+		if err := leader.DemoteVoter(t.Context(), wiped.cfg.ID); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := leader.transport.hasEntry(wiped.cfg.ID, leader.raft.CurrentTerm(), leader.raft.LastIndex()); err == nil {
+			t.Error("the query accepts the demoted server")
 		}
 	})
 }

@@ -276,6 +276,8 @@ func (t *transport) hasEntry(id string, term, index uint64) (uint64, error) {
 		return response, err
 	})
 	switch {
+	case string(response.Addr) == freshMark: // checkFresh accepts the server once it has been demoted
+		return 0, errors.New("has lost its Raft state, and may not vote yet")
 	case err != nil:
 		return 0, fmt.Errorf("does not respond: %w", err)
 	case response.Term > term:
