@@ -169,6 +169,9 @@ func testBalancer(t *testing.T, c *proctest.Cluster, config *api.Config) {
 		t.Errorf("the script replaced %d instances", replaced)
 	}
 
+	// The script does not wait until clients have learned that the last drain has ended. Without its
+	// agent, the balancer could not learn that any more.
+	caller.await(t, 3)
 	own.Kill(t)
 	caller.await(t, 3)
 	own.Start(t)
