@@ -157,9 +157,8 @@ func TestTransferToNewVoter(t *testing.T) {
 func TestTransferToWipedVoter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := gather(t, "", three...)
+		m, leader := trio(t)
 		defer m.stop()
-		leader := m.leader()
 		wiped, intact := m.others(leader)[0], m.others(leader)[1]
 		stop(t, wiped.Node)
 		m.start(wiped) // its data was in memory
@@ -174,8 +173,9 @@ func TestTransferToWipedVoter(t *testing.T) {
 		if err := leader.DemoteVoter(t.Context(), wiped.cfg.ID); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := leader.transport.hasEntry(wiped.cfg.ID, leader.raft.CurrentTerm(), leader.raft.LastIndex()); err == nil {
-			t.Error("the query accepts the demoted server")
+		_, err = leader.transport.hasEntry(wiped.cfg.ID, leader.raft.CurrentTerm(), leader.raft.LastIndex())
+		if err == nil || !strings.Contains(err.Error(), "has lost its Raft state") {
+			t.Errorf("the query of the demoted server returned %v; want a refusal that names the lost state", err)
 		}
 	})
 }

@@ -146,7 +146,7 @@ func TestExitCodes(t *testing.T) {
 		}},
 		{"failed instance beside a healthy one", withService("critical"), []outcome{
 			{"services register @ -name=web -id=web-2", 0, ""},
-			{"status @", 2, "1 of 2"},
+			{"status @", 2, "2 of 3 instances available"}, // the total includes the service consul
 			{"why @ web", 0, "1 of 2"},
 		}},
 		{"instance before its first check result", withStartingInstance, []outcome{
@@ -190,7 +190,7 @@ func TestExitCodes(t *testing.T) {
 			{"acl explain @ -token=SECRET nonsense read", 2, "nonsense"},
 			{"status @", 1, "ACLs hide all services"},
 			{"doctor @", 2, "operator:read"},
-			{"doctor @ -token=OPERATOR", 1, "NOT CHECKED"},
+			{"doctor @ -token=OPERATOR", 1, "errors: 0, warnings: 0, not checked:"},
 			{"status @ -token=READER", 0, "not examined"},
 		}},
 		{"migration", withMigration, []outcome{
