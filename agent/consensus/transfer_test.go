@@ -152,8 +152,9 @@ func TestTransferToNewVoter(t *testing.T) {
 	})
 }
 
-// A voter that has lost its Raft state is no candidate beside an intact voter. A transfer to it fails
-// at the first query, even if it has been demoted since it was chosen.
+// The leader does not choose a voter that has lost its Raft state if an intact voter is available.
+// A transfer to the wiped server fails when the leader asks for that server's log, even if the
+// server has been demoted to a non-voter in the meantime.
 func TestTransferToWipedVoter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

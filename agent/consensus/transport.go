@@ -276,7 +276,9 @@ func (t *transport) hasEntry(id string, term, index uint64) (uint64, error) {
 		return response, err
 	})
 	switch {
-	case string(response.Addr) == freshMark: // checkFresh accepts the server once it has been demoted
+	case string(response.Addr) == freshMark:
+		// checkFresh returns an error only for a voter. The target may have been demoted to a
+		// non-voter since the transfer began, and must be refused in that case too.
 		return 0, errors.New("has lost its Raft state, and may not vote yet")
 	case err != nil:
 		return 0, fmt.Errorf("does not respond: %w", err)

@@ -49,8 +49,8 @@ func (want outcome) check(t *testing.T, placeholders *strings.Replacer) {
 // The codes after a signal need a real process. Package e2e tests them in TestE2ESignals,
 // TestE2EMonitorAndLeave and TestE2EEveryCommandInterrupted, and a lost lock in TestE2ELockIsLost.
 // Packages catalogcmd and migratecmd test the codes for a refused registration and for a DNS token
-// that cannot read any service. Package clustercmd tests "muster doctor" without any note, because a
-// real agent on a busy machine can always have one.
+// that cannot read any service. Package clustercmd uses a mock agent to test a report of
+// "muster doctor" without notes, because a real agent adds a note if its machine is overloaded.
 func TestExitCodes(t *testing.T) {
 	for _, test := range []struct {
 		situation string

@@ -169,8 +169,8 @@ func testBalancer(t *testing.T, c *proctest.Cluster, config *api.Config) {
 		t.Errorf("the script replaced %d instances", replaced)
 	}
 
-	// The script does not wait until clients have learned that the last drain has ended. Without its
-	// agent, the balancer could not learn that any more.
+	// The script can finish before the balancer has received the list with the last undrained
+	// instance. Wait for that list, because the balancer gets no updates once its agent is killed.
 	caller.await(t, 3)
 	own.Kill(t)
 	caller.await(t, 3)
