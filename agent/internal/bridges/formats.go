@@ -63,8 +63,9 @@ func parseCurator(e entry) (endpoint, error) {
 			Status string `json:"instance_status"`
 		}
 	}
-	_ = json.Unmarshal(v.Payload, &payload) // the payload may have any JSON type
-	if v.SSLPort != "" && (v.Port == "" || v.Port == "0") {
+	_ = json.Unmarshal(v.Payload, &payload)                    // the payload may have any JSON type
+	hasPort := v.Port != "" && v.Port != "0" && v.Port != "-1" // Druid writes -1 for a disabled port
+	if !hasPort && v.SSLPort != "" {
 		v.Port = v.SSLPort
 	}
 	out := endpoint{host: v.Address, port: string(v.Port), weight: string(cmp.Or(payload.Metadata.Weight, payload.Weight))}
@@ -106,6 +107,10 @@ func parseDubbo(e entry) (endpoint, error) {
 	for pair := range strings.SplitSeq(query, "&") {
 		key, value, _ := strings.Cut(pair, "=")
 		parameters[key] = value
+	}
+	// dubbo-go writes the weight 0 if none is configured, and its consumers call such a provider.
+	if parameters["weight"] == "0" && strings.HasPrefix(parameters["release"], "dubbo-golang-") {
+		delete(parameters, "weight")
 	}
 	get := func(key string) string { return cmp.Or(parameters[key], parameters["default."+key]) }
 	out := endpoint{
