@@ -2,61 +2,82 @@ package config
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Definitions are the services and checks of one file.
+// Definitions are the services and checks of one file or directory.
 type Definitions struct {
 	Services []check.Registration
-	// Checks holds the checks that are defined outside service blocks, in the file's order.
+	// Checks holds the checks that are defined outside service blocks, in the order of the files.
 	Checks []check.Definition
-	// Warnings holds the warnings about the definitions, each starting with a position in the file.
-	// Warnings that depend on an agent's host or on its other services are omitted.
+	// Warnings holds the warnings about the definitions and about skipped files, each starting with
+	// the file's path. Warnings that depend on an agent's host or on its other services are omitted.
 	Warnings []string
 }
 
 // ParseDefinitions returns the services and checks in a file that has the syntax of the agent's
 // configuration. Any other keys must be valid configuration keys, but are ignored. The file's
 // extension selects the format.
+//
+// If path is a directory, ParseDefinitions reads the files that -config-dir would read, in the same
+// order.
 func ParseDefinitions(path string) (*Definitions, error) {
-	file, errs, err := parseFile(path)
+	files, errs, err := parseFiles(path)
 	if err != nil {
 		return nil, err
 	}
-	services, checks := servicesOf(file, errs), checksOf(file, errs)
+	var all Definitions
+	for _, file := range files {
+		all.Services = append(all.Services, servicesOf(file, errs)...)
+		all.Checks = append(all.Checks, checksOf(file, errs)...)
+	}
 	if err := errs.err(); err != nil {
 		return nil, err
 	}
-	return &Definitions{services, checks, errs.warnings}, nil
+	all.Warnings = errs.warnings
+	return &all, nil
 }
 
 // ParseServices is like [ParseDefinitions], but ignores the checks outside the service blocks.
 func ParseServices(path string) (services []check.Registration, warnings []string, err error) {
-	file, errs, err := parseFile(path)
+	files, errs, err := parseFiles(path)
 	if err != nil {
 		return nil, nil, err
 	}
-	services = servicesOf(file, errs)
+	for _, file := range files {
+		services = append(services, servicesOf(file, errs)...)
+	}
 	if err := errs.err(); err != nil {
 		return nil, nil, err
 	}
 	return services, errs.warnings, nil
 }
 
-// parseFile returns the settings of a file and the problems in them, or an error if it cannot be read.
-func parseFile(path string) (File, *problems, error) {
-	format := formatOf(path)
-	if format == "" {
+// parseFiles returns the settings of a file, or of each configuration file in a directory, and the
+// problems in them. It returns an error if path is a file that cannot be read.
+func parseFiles(path string) ([]File, *problems, error) {
+	r := reader{errs: &problems{}, noFormatFlag: true}
+	switch info, err := os.Stat(path); {
+	case err == nil && info.IsDir():
+		r.directory(path)
+	case err == nil && formatOf(path) == "":
 		return nil, nil, fmt.Errorf("%s: the file extension must be .hcl or .json", filepath.Base(path))
+	default:
+		text, err := readFile(path)
+		if err != nil {
+			return nil, nil, fmt.Errorf("cannot read services: %w", err)
+		}
+		r.inputs = []input{{path, formatOf(path), text}}
 	}
-	text, err := readFile(path)
-	if err != nil {
-		return nil, nil, fmt.Errorf("cannot read services: %w", err)
+	r.errs.warnings = append(r.errs.warnings, r.warnings...)
+	var files []File
+	for _, in := range r.inputs {
+		files = append(files, source(in, r.errs))
 	}
-	errs := &problems{}
-	return source(input{path, format, text}, errs), errs, nil
+	return files, r.errs, nil
 }
 
 func servicesOf(file File, errs *problems) (services []check.Registration) {

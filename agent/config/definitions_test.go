@@ -324,6 +324,45 @@ func TestParseServices(t *testing.T) {
 	}
 }
 
+func TestParseDefinitionsOfADirectory(t *testing.T) {
+	dir := folder(t, map[string]string{
+		"b.hcl":     `service { name = "b" }`,
+		"a.JSON":    `{"service": {"name": "a"}, "check": {"id": "disk", "name": "disk", "ttl": "1m"}}`,
+		"agent.hcl": `datacenter = "x"`,
+		"._b.hcl":   "\x00\x05",
+		"c.yaml":    "service: c",
+	})
+	other := folder(t, map[string]string{"linked.hcl": `service { name = "linked" }`})
+	for name, target := range map[string]string{"d.hcl": filepath.Join(other, "linked.hcl"), "old.hcl": other, ".#b.hcl": "nowhere"} {
+		if err := os.Symlink(target, filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	all, err := ParseDefinitions(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var names []string
+	for _, s := range all.Services {
+		names = append(names, s.Service.Name)
+	}
+	if strings.Join(names, " ") != "a b linked" || len(all.Checks) != 1 {
+		t.Errorf("got the services %q and the checks %+v", names, all.Checks)
+	}
+	if got, want := strings.Join(all.Warnings, "\n"), filepath.Join(dir, "c.yaml")+" is skipped: its extension is not .hcl or .json"; got != want {
+		t.Errorf("got the warnings %q, want %q", got, want)
+	}
+
+	broken := folder(t, map[string]string{"a.hcl": `service { nam = "a" }`, "b.hcl": `service { name = "b" }`, "c.json": "{"})
+	for path, wants := range map[string][]string{broken: {"a.hcl:1:11", "c.json:1"}, filepath.Join(dir, "gone.d"): {"cannot read services", "gone.d"}} {
+		for _, want := range wants {
+			if _, err := ParseDefinitions(path); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("got  %v\nwant %s", err, want)
+			}
+		}
+	}
+}
+
 // Validation succeeds on a machine without a network, such as a build host.
 func TestValidateWithoutNetwork(t *testing.T) {
 	file := []string{"../../configs/cluster-server.hcl"}

@@ -48,6 +48,9 @@ type reader struct {
 	inputs   []input
 	errs     *problems
 	warnings []string
+	// noFormatFlag is set if the command has no -config-format flag, so that the warning about a
+	// skipped file does not mention that flag.
+	noFormatFlag bool
 }
 
 // read appends the files that paths name, directly or as directories, to r.inputs in order.
@@ -88,7 +91,11 @@ func (r *reader) directory(path string) {
 		case !info.Mode().IsRegular():
 			r.warnings = append(r.warnings, r.errs.classify(incident.ConfigIgnored, fmt.Sprintf("%s is skipped: it is not a regular file", file)))
 		case r.format == "" && formatOf(file) == "":
-			r.warnings = append(r.warnings, r.errs.classify(skippedKind(file), fmt.Sprintf("%s is skipped: its extension is not .hcl or .json, and -config-format is not set", file)))
+			warning := file + " is skipped: its extension is not .hcl or .json"
+			if !r.noFormatFlag {
+				warning += ", and -config-format is not set"
+			}
+			r.warnings = append(r.warnings, r.errs.classify(skippedKind(file), warning))
 		default:
 			r.file(file)
 		}

@@ -2,10 +2,13 @@ package catalogcmd
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 func TestDeregisterFindsTheIntendedInstance(t *testing.T) {
@@ -46,4 +49,32 @@ func TestDeregisterFindsTheIntendedInstance(t *testing.T) {
 			t.Errorf("%s: got %q, want the cause first, without the agent's hint", id, got.Err)
 		}
 	}
+}
+
+func TestRegisterAndDeregisterADirectory(t *testing.T) {
+	a := agenttest.Start(t)
+	dir := filepath.Dir(clitest.WriteFile(t, "db.json", `{"service": {"name": "db"}}`))
+	write := func(name, text string) {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run := func(verb, path string) clitest.Result {
+		return runLine("", "services", verb, "-http-addr="+a.HTTP, path)
+	}
+	write("agent.hcl", `log_level = "info"`)
+	write("checks.hcl", `check { id = "up", name = "up", service_id = "pool", ttl = "1h" }`)
+	write("pool.hcl", `service { nam = "pool" }`)
+	run("register", dir).Check(t, clitest.Want{Err: "pool.hcl:1:11", Code: 1})
+
+	write("pool.hcl", `service { name = "pool" }`)
+	run("register", dir).Check(t, clitest.Want{Out: clitest.Lines("Registered service: db", "Registered service: pool")})
+	var checks map[string]struct{ ServiceID string }
+	if err := a.GetJSON(t.Context(), "/v1/agent/checks", &checks); err != nil || checks["up"].ServiceID != "pool" {
+		t.Errorf("got the checks %+v, %v", checks, err)
+	}
+	run("deregister", dir).Check(t, clitest.Want{Out: clitest.Lines("Deregistered service: db", "Deregistered service: pool")})
+
+	empty := t.TempDir()
+	run("register", empty).Check(t, clitest.Want{Err: "no service definitions in " + empty, Code: 1})
 }

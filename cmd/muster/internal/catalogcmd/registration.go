@@ -186,7 +186,8 @@ func (all *definitions) addCheck(d check.Definition) {
 	}
 }
 
-// readDefinitions reads the services and checks in files, in order, and prints any warnings.
+// readDefinitions reads the services and checks in files and directories, in order, and prints any
+// warnings.
 func readDefinitions(files []string, warnings io.Writer) (*definitions, error) {
 	var all definitions
 	var checks []check.Definition
