@@ -1,13 +1,15 @@
 package health
 
 import (
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Status is the status of a check. The catalog accepts any string, but only the constants below
-// affect health.
+// Status is the status of a check. The catalog accepts any string. A status other than the
+// constants below is unknown: like a warning, it leaves an instance available, but not passing.
 type Status string
 
 // Statuses that affect the health of an instance, from good to bad.
@@ -16,6 +18,18 @@ const (
 	Warning  Status = "warning"
 	Critical Status = "critical"
 )
+
+// Known reports whether s is [Passing], [Warning] or [Critical].
+func (s Status) Known() bool { return s == Passing || s == Warning || s == Critical }
+
+// Phrase returns the words that complete "the check is". It marks an unknown status as such,
+// because a reader would otherwise take "Passing" for "passing".
+func (s Status) Phrase() string {
+	if s.Known() {
+		return string(s)
+	}
+	return fmt.Sprintf("in the unknown status %.64q", string(s))
+}
 
 // IDs and names of the checks that Muster creates itself.
 const (
@@ -138,7 +152,9 @@ func (e *Entry) Addresses() [3]string {
 	return [...]string{e.Node.Address, e.Node.TaggedAddresses["lan_ipv4"], e.Node.TaggedAddresses["lan_ipv6"]}
 }
 
-// Worst returns the worst status of the entry's checks. It ignores unknown statuses.
+// Worst returns the worst status of the entry's checks. It ignores unknown statuses, so the
+// result [Passing] does not mean that all checks pass. That must not change, because the result
+// decides the effect of a [SetDrain] command in the Raft log.
 func (e *Entry) Worst() Status {
 	worst := Passing
 	for _, c := range e.Checks {
@@ -148,6 +164,16 @@ func (e *Entry) Worst() Status {
 		case Warning:
 			worst = Warning
 		}
+	}
+	return worst
+}
+
+// countedStatus returns the status under which a [Summary] counts the entry. It is like
+// [Entry.Worst], but treats an unknown status as a warning.
+func (e *Entry) countedStatus() Status {
+	worst := e.Worst()
+	if worst == Passing && slices.ContainsFunc(e.Checks, func(c *Check) bool { return !c.Status.Known() }) {
+		return Warning
 	}
 	return worst
 }

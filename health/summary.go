@@ -18,7 +18,7 @@ type Summary struct {
 }
 
 // Counts holds the number of instances with each status. An instance's status is the worst status
-// of its own checks and its node's checks.
+// of its own checks and its node's checks. An unknown status counts as a warning.
 type Counts struct {
 	Passing  int `codec:"Passing"`
 	Warning  int `codec:"Warning"`
@@ -48,7 +48,7 @@ type ServiceSummary struct {
 func (s *ServiceSummary) Available() int { return s.Counts.available(s.Drained - s.DrainedCritical) }
 
 // NodeSummary describes the health of a node. Status is the worst status of its node-level checks,
-// and Counts covers the instances on it.
+// where an unknown status counts as a warning. Counts covers the instances on the node.
 type NodeSummary struct {
 	Name    string `codec:"Name"`
 	Address string `codec:"Address"`
@@ -86,7 +86,7 @@ func (t Table) Summarize(c catalog.Table, tally *Tally, seesNode, seesService fu
 	for _, n := range nodes {
 		if seesNode == nil || seesNode(n.Name) {
 			summary, own := tally.nodes[n.Name], Entry{Checks: t.owned(n.Name, "")}
-			summary.Name, summary.Address, summary.Status = n.Name, n.Address, own.Worst()
+			summary.Name, summary.Address, summary.Status = n.Name, n.Address, own.countedStatus()
 			out.Nodes = append(out.Nodes, summary)
 		}
 	}

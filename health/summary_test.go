@@ -39,6 +39,10 @@ func TestSummary(t *testing.T) {
 			"db[] 1/0/0, Web[A b a] 3/1/0, n1=passing 2/1/0, n10=passing 1/0/0, N2=passing 1/0/0"},
 		{"the worst one of a node counts for all on it", []op{check("N2", "c", "", health.Critical), check("n2", "d", "w1", health.Warning)}, all, all,
 			"db[] 1/0/0, Web[A b a] 3/0/1, n1=passing 3/0/0, n10=passing 1/0/0, N2=critical 0/0/1"},
+		{"an unknown status counts as a warning", []op{check("n1", "c", "w", "Passing"), check("N2", "c", "", "odd")}, all, all,
+			"db[] 1/0/0, Web[A b a] 2/2/0, n1=passing 2/1/0, n10=passing 1/0/0, N2=warning 0/1/0"},
+		{"an unknown status beside a critical one", []op{check("N2", "c", "", "odd"), check("N2", "d", "", health.Critical)}, all, all,
+			"db[] 1/0/0, Web[A b a] 3/0/1, n1=passing 3/0/0, n10=passing 1/0/0, N2=critical 0/0/1"},
 		{"without a node", nil, but("n1"), all, "web[] 2/0/0, n10=passing 1/0/0, N2=passing 1/0/0"},
 		{"without a service", nil, all, but("web"), "db[] 1/0/0, n1=passing 1/0/0, n10=passing 0/0/0, N2=passing 0/0/0"},
 	} {

@@ -69,7 +69,7 @@ func (t Table) tallyService(c catalog.Table, service string) *serviceTally {
 		e := &entries[n]
 		drained := traffic.drained(e.Service)
 		instances[n] = talliedInstance{
-			service: e.Service, node: e.Node.Name, status: e.Worst(),
+			service: e.Service, node: e.Node.Name, status: e.countedStatus(),
 			drained: drained, withDrain: t.drains.of(e.Service) != nil, canary: !drained && traffic.policy.canary(e.Service),
 		}
 	}

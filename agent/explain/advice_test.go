@@ -29,6 +29,7 @@ func TestAdvice(t *testing.T) {
 		"a node's maintenance": {check{CheckID: "_node_maintenance"}, nil, "run on n1: muster maint -disable"},
 		"maintenance":          {check{CheckID: "_service_maintenance:web-1"}, nil, "run on n1: muster maint -disable -service=web-1"},
 		"only a definition":    {check{DefinitionOnly: true}, nil, "with an agent instead"},
+		"an unknown status":    {check{Status: "CRITICAL", DefinitionOnly: true}, nil, "write the status as passing, warning or critical"},
 		"no agent":             {check{}, nil, "no agent runs this check"},
 		"a node's check":       {check{Scope: "node"}, nil, "the agent on n1 runs this check"},
 		"a closed port":        {check{Type: "tcp", Output: "dial tcp: connection refused"}, nil, "nothing listens"},
@@ -51,6 +52,7 @@ func TestAdvice(t *testing.T) {
 		"an alias of a node":   {check{Type: "alias"}, &local{AliasNode: "n7"}, "follows the node n7"},
 	} {
 		c.check.CheckID, c.check.Scope = cmp.Or(c.check.CheckID, "c"), cmp.Or(c.check.Scope, "service")
+		c.check.Status = cmp.Or(c.check.Status, "warning")
 		passing := &check{Scope: "service", Status: "passing"}
 		in := &api.InstanceReasons{Node: "n1", ServiceID: "web-1", Checks: []*check{&c.check, passing, {CheckID: "serfHealth", Scope: "node", Status: "passing"}}}
 		if c.local != nil {
@@ -65,7 +67,7 @@ func TestAdvice(t *testing.T) {
 }
 
 func TestOnlyTheCheckOfAnInstanceCanBeLeftBehind(t *testing.T) {
-	c := &api.CheckReasons{Scope: "node", Type: "ttl", Output: "TTL expired"}
+	c := &api.CheckReasons{Status: "critical", Scope: "node", Type: "ttl", Output: "TTL expired"}
 	in := &api.InstanceReasons{Checks: []*api.CheckReasons{c, {CheckID: "serfHealth", Scope: "node", Status: "passing"}}}
 	if got := advice(in, c, nil); strings.Contains(got, "behind") {
 		t.Errorf("got %q", got)
@@ -74,7 +76,7 @@ func TestOnlyTheCheckOfAnInstanceCanBeLeftBehind(t *testing.T) {
 
 func TestAdviceOnASharedNode(t *testing.T) {
 	for runBy, want := range map[string]string{"": "from any member of apps", "s2": "from s2"} {
-		c := &api.CheckReasons{Type: "tcp", Output: "odd", RunBy: runBy}
+		c := &api.CheckReasons{Status: "critical", Type: "tcp", Output: "odd", RunBy: runBy}
 		if got := advice(&api.InstanceReasons{Node: "apps", Shared: true}, c, nil); !strings.HasSuffix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -116,7 +118,7 @@ func TestAdviceDoubtsLocalhostOnlyBeforeASuccess(t *testing.T) {
 		"an initial status": {[]*api.ChangeReasons{crash, change("c", "", "passing", "")}, true},
 		"another check":     {[]*api.ChangeReasons{change("d", "passing", "critical", refused)}, true},
 	} {
-		got := advice(&api.InstanceReasons{Changes: c.changes}, &api.CheckReasons{CheckID: "c", Type: "tcp", Output: refused}, nil)
+		got := advice(&api.InstanceReasons{Changes: c.changes}, &api.CheckReasons{Status: "critical", CheckID: "c", Type: "tcp", Output: refused}, nil)
 		if strings.Contains(got, "own container") != c.want {
 			t.Errorf("%s: got %q", name, got)
 		}

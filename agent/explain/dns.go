@@ -191,7 +191,7 @@ func checksText(e *health.Entry, failing []string) string {
 	var parts []string
 	for _, c := range e.Checks {
 		if slices.Contains(failing, c.ID) {
-			parts = append(parts, fmt.Sprintf("%s check %s is %s", scope(c.ServiceID == ""), c.ID, c.Status))
+			parts = append(parts, fmt.Sprintf("%s check %s is %s", scope(c.ServiceID == ""), c.ID, c.Status.Phrase()))
 		}
 	}
 	return strings.Join(parts, ", ")

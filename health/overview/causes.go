@@ -25,17 +25,17 @@ var precedence = []class{
 	{NodeCheck, Warning}, {Check, Warning},
 }
 
-// classOf classifies a stored check. Its severity is OK unless the status is critical or a warning.
+// classOf classifies a stored check. An unknown status has the severity of a warning.
 func classOf(c *health.Check) class {
 	ofNode, kind := c.ServiceID == "", Check
 	if ofNode {
 		kind = NodeCheck
 	}
 	switch {
-	case c.Status == health.Warning:
-		return class{kind, Warning}
-	case c.Status != health.Critical:
+	case c.Status == health.Passing:
 		return class{kind, OK}
+	case c.Status != health.Critical:
+		return class{kind, Warning}
 	case ofNode && c.ID == health.SerfHealth:
 		return class{NodeFailed, Critical}
 	case ofNode && c.ID == health.NodeMaintenance:
@@ -110,6 +110,14 @@ func (r reason) details() (check, output string) {
 	return "", ""
 }
 
+// unknownStatus returns the status of the reason's check if that status is unknown, and otherwise "".
+func (r reason) unknownStatus() string {
+	if r.check == nil || r.check.Status.Known() {
+		return ""
+	}
+	return truncate(string(r.check.Status))
+}
+
 // causeKey groups instances into causes: instances with equal keys are reported together. For
 // service checks, the key omits the check's name, because the same check often has a different name
 // on each instance.
@@ -121,6 +129,8 @@ type causeKey struct {
 	label string
 	// starting is set if the instances are still waiting for their first check result.
 	starting bool
+	// unknownStatus is the result of [reason.unknownStatus].
+	unknownStatus string
 }
 
 func (r reason) key(s *Service) causeKey {
@@ -128,9 +138,9 @@ func (r reason) key(s *Service) causeKey {
 	case NodeFailed, NodeMaintenance, NodeDrain:
 		return causeKey{class: r.class, label: output}
 	case NodeCheck:
-		return causeKey{class: r.class, label: check}
+		return causeKey{class: r.class, label: check, unknownStatus: r.unknownStatus()}
 	case Check:
-		return causeKey{class: r.class, service: s}
+		return causeKey{class: r.class, service: s, unknownStatus: r.unknownStatus()}
 	default:
 		return causeKey{class: r.class, service: s, label: output}
 	}
@@ -146,6 +156,8 @@ type cause struct {
 	services []*Service
 	// mixed is set if the checks have different names.
 	mixed bool
+	// unknownStatus is the status of the checks if it is unknown, and otherwise empty.
+	unknownStatus string
 	// failing counts the instances that are out of service on purpose, but also fail a check.
 	// failed is one such check.
 	failing int
@@ -228,7 +240,7 @@ func (all *causes) add(src *Source, s *Service, e *health.Entry) {
 func (all *causes) of(key causeKey) *cause {
 	c := all.byKey[key]
 	if c == nil {
-		c = &cause{Cause: Cause{Kind: key.kind, Severity: key.severity}, nodes: map[string]bool{}, affected: map[*Service]int{}}
+		c = &cause{Cause: Cause{Kind: key.kind, Severity: key.severity}, nodes: map[string]bool{}, affected: map[*Service]int{}, unknownStatus: key.unknownStatus}
 		if key.service != nil {
 			c.Service = key.service.Name
 		}
@@ -335,7 +347,7 @@ func (c *cause) finish() Cause {
 	for _, s := range first(c.services, maxNames) {
 		out.Services = append(out.Services, Affected{truncate(s.Name), c.affected[s], s.Available, s.Total, s.FailOpen})
 	}
-	out.Text = out.describe(c.mixed)
+	out.Text = out.describe(c.mixed, c.unknownStatus)
 	switch {
 	case c.restarts:
 		out.Text += ", in a crash loop"

@@ -14,13 +14,15 @@ type event struct {
 	// node is empty for a change to a traffic policy.
 	service, node, id string
 	check, output     string
+	// unknownStatus is the check's new status if that is unknown, and otherwise empty.
+	unknownStatus string
 }
 
 // changeKey groups events: those with equal keys are merged into one [Change] if they are close in
 // time.
 type changeKey struct {
 	class
-	service, nodeCheck string
+	service, nodeCheck, unknownStatus string
 }
 
 // change accumulates the events of a [Change] while a report is being built.
@@ -110,7 +112,7 @@ func (all *changes) check(s Step, old, now *health.Check) {
 	}
 	row := cmp.Or(now, old)
 	r := reason{class: classOf(row), check: row}
-	e := event{class: r.class, node: row.Node, id: row.ServiceID}
+	e := event{class: r.class, node: row.Node, id: row.ServiceID, unknownStatus: r.unknownStatus()}
 	e.check, e.output = r.details()
 	if e.id != "" {
 		e.service = row.ServiceName
@@ -146,7 +148,7 @@ func (all *changes) drain(s Step, old, now *health.Drain) {
 }
 
 func (all *changes) note(s Step, e event) {
-	key := changeKey{class: e.class, service: fold(e.service)}
+	key := changeKey{class: e.class, service: fold(e.service), unknownStatus: e.unknownStatus}
 	if e.kind == NodeCheck {
 		key.nodeCheck = e.check
 	}

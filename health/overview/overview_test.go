@@ -127,6 +127,38 @@ func TestCausesAndTotals(t *testing.T) {
 	}
 }
 
+func TestUnknownStatusIsNotReportedAsPassing(t *testing.T) {
+	unknown, warned := health.Check{Status: "CRITICAL"}, health.Check{Status: health.Warning}
+	ofNode := func(_ *catalog.Txn, h *health.Txn) {
+		h.SetCheck(health.Check{Node: "c", ID: "disk", Status: "ok", Output: "x"})
+	}
+	r := Build(&Query{}, after(
+		register("web", "a", passing), register("web", "b", passing), register("db", "c", passing),
+		register("web", "a", unknown), register("web", "b", warned), ofNode,
+	).source())
+	var got []string
+	for _, c := range r.Causes {
+		got = append(got, fmt.Sprint(c.Severity, ": ", c.Text))
+	}
+	for _, c := range r.Changes[:3] {
+		got = append(got, fmt.Sprint(c.Severity, ": ", c.Text))
+	}
+	want := []string{
+		`warning: node c has the unknown status "ok" from check "disk"`,
+		`warning: 1 instance on a has the unknown status "CRITICAL" from check "web"`,
+		`warning: 1 instance on b has a warning from check "web"`,
+		`warning: node c got the unknown status "ok" from check "disk"`,
+		`warning: web on b got a warning from check "web"`,
+		`warning: web on a got the unknown status "CRITICAL" from check "web"`,
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got  %q\nwant %q", got, want)
+	}
+	if n := r.Totals; n.Available != 3 || n.Warned != 3 || n.Attention != 2 || n.Failing+n.Down != 0 {
+		t.Errorf("got the totals %+v", n)
+	}
+}
+
 func TestAbsent(t *testing.T) {
 	web := register("web", "a", passing)
 	rename := func(c *catalog.Txn, _ *health.Txn) { c.SetService(catalog.Service{Node: "a", ID: "web", Name: "shop"}) }

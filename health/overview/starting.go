@@ -74,7 +74,7 @@ func (r *Report) At(now int64) *Report {
 		if s.Cause < len(out.Causes) {
 			c := &out.Causes[s.Cause]
 			c.Kind, c.Severity = starting, Planned
-			c.Text = c.describe(false)
+			c.Text = c.describe(false, "")
 		}
 	}
 	return &out

@@ -7,12 +7,15 @@ import (
 )
 
 // describe returns the value for c.Text. The other fields of c must already be set. mixed says
-// whether the cause's checks have different names.
-func (c *Cause) describe(mixed bool) string {
+// whether the cause's checks have different names. unknownStatus is their status if that is unknown,
+// and otherwise empty.
+func (c *Cause) describe(mixed bool, unknownStatus string) string {
 	subject, n := c.subject()
 	is, check := plural(n, "is", "are"), checkPhrase(c.Check, mixed)
 	var text string
 	switch {
+	case unknownStatus != "":
+		text = fmt.Sprintf(`%s the unknown status "%s" from %s`, plural(n, "has", "have"), unknownStatus, check)
 	case c.Severity == Warning:
 		text = plural(n, "has a warning", "have warnings") + " from " + check
 	case c.Kind == NodeFailed:
@@ -99,6 +102,9 @@ func (e event) predicate(was, check string) string {
 	case class{NodeCheck, Critical}, class{Check, Critical}:
 		return "failed " + check
 	case class{NodeCheck, Warning}, class{Check, Warning}:
+		if e.unknownStatus != "" {
+			return fmt.Sprintf(`got the unknown status "%s" from %s`, e.unknownStatus, check)
+		}
 		return "got a warning from " + check
 	case class{NodeCheck, OK}, class{Check, OK}:
 		return "passed " + check

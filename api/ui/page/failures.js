@@ -1,7 +1,7 @@
 // The cause and duration of an instance's failure, shown in its row.
 
 import { name as escape } from './agent.js';
-import { order } from './health.js';
+import { byStatus, checkStatus, statusPhrase } from './health.js';
 import { html, useMemo } from './html.js';
 import { moment, usePaced, useRead } from './live.js';
 import { Since, count, short } from './words.js';
@@ -10,8 +10,8 @@ const explainedPerSecond = 500; // instances per second; one /v1/catalog/why res
 
 // failing returns an entry's failing checks, worst first. Among equals, the node's come first,
 // because a failed node explains the rest.
-const failing = (entry) => entry.Checks.filter((c) => c.Type !== 'drain' && order[c.Status] < order.none)
-  .sort((a, b) => order[a.Status] - order[b.Status] || Boolean(a.ServiceID) - Boolean(b.ServiceID));
+const failing = (entry) => entry.Checks.filter((c) => c.Type !== 'drain' && c.Status !== 'passing')
+  .sort((a, b) => byStatus(a, b) || Boolean(a.ServiceID) - Boolean(b.ServiceID));
 
 const keyOf = (node, check) => JSON.stringify([node, check.CheckID, check.Status]);
 
@@ -41,7 +41,7 @@ export function Failure({ entry, since }) {
   if (!check) return null;
   const began = since?.(entry.Node.Node, check);
   const detail = (check.Type === 'maintenance' ? check.Notes : check.Output).trim();
-  const [subject, state] = check.CheckID === 'serfHealth' ? [`Node ${entry.Node.Node}`, 'down'] : [`${check.Name || check.CheckID}${check.ServiceID ? '' : ' (node check)'}`, check.Status];
-  return html`<p class="failure"><span class=${check.Status}>${subject} ${began?.time ? html`has been ${state} <${Since} ...${began} />` : `is ${state}`}</span>
+  const [subject, state] = check.CheckID === 'serfHealth' && check.Status === 'critical' ? [`Node ${entry.Node.Node}`, 'down'] : [`${check.Name || check.CheckID}${check.ServiceID ? '' : ' (node check)'}`, statusPhrase(check)];
+  return html`<p class="failure"><span class=${checkStatus(check)}>${subject} ${began?.time ? html`has been ${state} <${Since} ...${began} />` : `is ${state}`}</span>
     ${detail && `: ${short(detail)}`}${more.length > 0 && html`<span class="quiet"> (and ${count(more.length, 'more check')})</span>`}</p>`;
 }

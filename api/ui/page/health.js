@@ -2,7 +2,7 @@
 
 import { html } from './html.js';
 import { byName } from './parts.js';
-import { count } from './words.js';
+import { count, short } from './words.js';
 
 export const total = (s) => s.Passing + s.Warning + s.Critical;
 
@@ -17,7 +17,17 @@ const shareLost = (s) => 1 - s.Available / total(s);
 // unavailable or has a warning.
 export const statusOf = (s) => (isOutage(s) ? 'critical' : shareLost(s) > 0 || s.Warning ? 'warning' : 'passing');
 
-export const order = { critical: 0, warning: 1, none: 2, passing: 3 };
+export const order = { critical: 0, warning: 1, unknown: 2, none: 3, passing: 4 };
+
+// checkStatus returns a check's status as a key of order. The catalog accepts any string as a
+// status, and all but three are unknown.
+export const checkStatus = (c) => (['passing', 'warning', 'critical'].includes(c.Status) ? c.Status : 'unknown');
+
+// statusPhrase returns the words that complete "the check is".
+export const statusPhrase = (c) => (checkStatus(c) === 'unknown' ? `in the unknown status “${short(c.Status, 64)}”` : c.Status);
+
+// byStatus sorts checks with the worst first.
+export const byStatus = (a, b) => order[checkStatus(a)] - order[checkStatus(b)];
 
 // byHealth sorts outages first, then by the share of unavailable instances.
 export const byHealth = (a, b) => order[statusOf(a)] - order[statusOf(b)] || shareLost(b) - shareLost(a) || byName(a.Name, b.Name);

@@ -4,7 +4,7 @@ import { name as escape, remote } from './agent.js';
 import { NodeActions } from './actions.js';
 import { DrainedBadge, Drains, NodeDrain, useDrains } from './drains.js';
 import { Failure } from './failures.js';
-import { order, total } from './health.js';
+import { checkStatus, order, total } from './health.js';
 import { html, useMemo, useState } from './html.js';
 import { moment, useLive, usePaced, useRead } from './live.js';
 import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, matches, missing, none, pairs } from './parts.js';
@@ -106,7 +106,7 @@ function instancesOf(detail, checks) {
   const failing = new Map();
   checks?.filter((c) => c.Status !== 'passing').forEach((c) => failing.set(c.ServiceID, [...failing.get(c.ServiceID) || [], c]));
   const drained = new Set(checks?.filter((c) => c.Type === 'drain').map((c) => c.ServiceID));
-  checks?.forEach((c) => statuses.set(c.ServiceID, worse(statuses.get(c.ServiceID), c.Type === 'drain' ? 'none' : c.Status)));
+  checks?.forEach((c) => statuses.set(c.ServiceID, worse(statuses.get(c.ServiceID), c.Type === 'drain' ? 'none' : checkStatus(c))));
   return (detail?.Services || []).map((s) => ({ ...s, failing: failing.get(s.ID) || [], drained: drained.has(s.ID), text: searchText(s, detail.Node), status: checks ? worse(statuses.get(''), statuses.get(s.ID)) : 'none' }))
     .sort((a, b) => order[a.status] - order[b.status] || byName(a.ID, b.ID));
 }

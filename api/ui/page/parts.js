@@ -9,6 +9,7 @@ const shapes = {
   passing: 'M8 1a7 7 0 1 0 0 14A7 7 0 0 0 8 1m3.6 4.9-4.3 4.9-2.7-2.5',
   warning: 'M8 1.5 15 14H1zM8 6v4M8 11.6v.6',
   critical: 'M5 1h6l4 4v6l-4 4H5l-4-4V5zM5.5 5.5l5 5M10.5 5.5l-5 5',
+  unknown: 'M8 1a7 7 0 1 0 0 14A7 7 0 0 0 8 1M6 6.3a2 2 0 1 1 2 2v.9M8 11.4v.4',
   none: 'M4 8h8',
 };
 

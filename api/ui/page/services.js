@@ -5,7 +5,7 @@ import { Drain, useDrainVersion } from './drains.js';
 import { Consumers } from './consumers.js';
 import { DNSNames } from './dns.js';
 import { Exclusion, Failure, useFailingSince } from './failures.js';
-import { Health, byHealth, order, statusOf } from './health.js';
+import { Health, byHealth, byStatus, checkStatus, order, statusOf, statusPhrase } from './health.js';
 import { html, useEffect, useMemo, useState } from './html.js';
 import { moment, useLive, usePaced, useRead } from './live.js';
 import { Overview } from './overview.js';
@@ -58,7 +58,7 @@ export function Services({ name, query, home, summary }) {
 }
 
 // entryStatus is the worst status of an instance's own checks. A drained instance is not shown as passing.
-const entryStatus = (entry) => ['critical', 'warning'].find((s) => entry.Checks.some((c) => c.Status === s && c.Type !== 'drain')) || (entry.Drained ? 'none' : 'passing');
+const entryStatus = (entry) => ['critical', 'warning', 'unknown'].find((s) => entry.Checks.some((c) => checkStatus(c) === s && c.Type !== 'drain')) || (entry.Drained ? 'none' : 'passing');
 
 const shownTags = 4;
 
@@ -97,7 +97,7 @@ function Service({ name, query }) {
   }, [entries.length > 0]);
   const causes = `${useDrainVersion(entries)} ${traffic.policy?.ModifyIndex}`;
   const since = useFailingSince(name, entries);
-  const available = entries.filter((e) => e.status === 'passing' || (e.status === 'warning' && !e.Drained && !shares?.OnlyPassing)).length;
+  const available = entries.filter((e) => e.status === 'passing' || (['warning', 'unknown'].includes(e.status) && !e.Drained && !shares?.OnlyPassing)).length;
   const drained = entries.filter((e) => e.Drained).length;
   const head = html`<${Head} view="services" kind="Service" name=${serviceLabel(name)}>
       ${live.value && html`<p class="quiet">${entries.length === 0 ? missing('service', 'No instances are registered.') : `${available} of ${count(entries.length, 'instance')} available${drained ? `, ${drained} drained` : ''}`}</p>`}
@@ -143,9 +143,9 @@ function Instance({ entry: { Node, Service: s, Checks }, policy, index }) {
 }
 
 // Checked lists checks with their latest output.
-export const Checked = ({ checks }) => html`<ul class="checks">${[...checks].sort((a, b) => order[a.Status] - order[b.Status]).map((c) => html`<li key=${c.CheckID}>
-  <${Status} is=${c.Status} /> <b>${c.Name || c.CheckID}</b>
-  <span class="quiet"> ${[c.Type, c.Interval && `every ${c.Interval}`, c.ServiceID ? '' : 'node check'].filter(Boolean).join(', ')}</span>
+export const Checked = ({ checks }) => html`<ul class="checks">${[...checks].sort(byStatus).map((c) => html`<li key=${c.CheckID}>
+  <${Status} is=${checkStatus(c)} /> <b>${c.Name || c.CheckID}</b>
+  <span class="quiet"> ${[checkStatus(c) === 'unknown' && statusPhrase(c), c.Type, c.Interval && `every ${c.Interval}`, c.ServiceID ? '' : 'node check'].filter(Boolean).join(', ')}</span>
   ${c.Notes && html`<p>${c.Notes}</p>`}
   ${c.Output && html`<pre tabindex="0" aria-label=${`Output of ${c.Name || c.CheckID}`}>${c.Output.trim()}</pre>`}
 </li>`)}</ul>${!checks.length && html`<p class="quiet">No checks; always treated as passing.</p>`}`;

@@ -36,6 +36,7 @@ func TestPage(t *testing.T) {
 	b.run(t, "DNS names", func(t *testing.T) { copyDNSNames(t, b) })
 	b.run(t, "DNS disabled", func(t *testing.T) { hideDNSNames(t, b) })
 	b.run(t, "instance links", func(t *testing.T) { linkInstances(t, b) })
+	b.run(t, "unknown status", func(t *testing.T) { readUnknownStatus(t, b) })
 	b.run(t, "node facts", func(t *testing.T) { readNodes(t, b) })
 	b.run(t, "shared node", func(t *testing.T) { browseSharedNode(t, b) })
 	t.Run("definitions", func(t *testing.T) { readDefinitions(t, b) })

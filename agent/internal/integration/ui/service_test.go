@@ -172,3 +172,33 @@ func linkInstances(t *testing.T, b *browser) {
 	b.click(".instance", "db")
 	b.until(`one('.instance[aria-expanded=false]', 'db')`)
 }
+
+// readUnknownStatus looks at each view that shows the status of a check, of its instance or of its
+// node, while that status is neither passing, warning nor critical.
+func readUnknownStatus(t *testing.T, b *browser) {
+	a := agenttest.Start(t, agenttest.HCL(`ui_config { enabled = true }`))
+	register := func(node, serviceID, status string) {
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": %q, "Address": "192.0.2.9", "Service": {"Service": "files"},
+			"Check": {"CheckID": "disk", "Name": "disk", "ServiceID": %q, "Status": %q}}`, node, serviceID, status))
+	}
+	register("east", "files", "critical")
+	register("east", "files", "Passing")
+	register("west", "", "none")
+	b.load("http://" + a.HTTP + "/ui/#/services")
+	t.Cleanup(func() { b.call("Page.navigate", map[string]any{"url": "about:blank"}) }) // cancels pending requests
+	b.until(`one('.rows a', 'files').querySelector('.status.warning')`)
+	b.until(`one('.cards li', 'has the unknown status "Passing"') && one('.change', 'got the unknown status "Passing"')`)
+
+	b.open("#/services/files")
+	b.expectTexts(".instance .status", "unknown", "unknown")
+	b.until(`one('.head', '2 of 2 instances available') && one('.failure .unknown', 'in the unknown status “Passing”')`)
+	b.click(".instance", "east")
+	b.expectTexts(".checks .status", "unknown")
+	b.until(`one('.checks', '“Passing”') && one('.why', 'in the unknown status “Passing”') && one('.why', 'in lowercase')`)
+
+	b.open("#/nodes/east")
+	b.until(`one('h1', 'east') && one('.instance .status.unknown') && one('.failure', '“Passing”')`)
+	b.open("#/nodes/west")
+	b.until(`one('h1', 'west') && one('.instance .status.unknown') && one('.checks .status.unknown')`)
+	b.until(`one('.rows a', 'west').querySelector('.status.warning')`)
+}

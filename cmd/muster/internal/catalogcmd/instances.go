@@ -30,6 +30,8 @@ func instancesCommand() *cli.Command {
 		Details: `The status is the worst status among the checks of the instance and of its node. An
 instance that was taken out of service has the status "maintenance" or "drained". The
 status "excluded" means that the service's traffic policy gives the instance weight 0.
+The status "unknown" means that a client has given a check a status other than passing,
+warning or critical. "muster why" shows that check.
 
 The weight is the one that applies now, given the instance's status and the traffic
 policy. It is 0 for an unavailable instance. If the policy has percentages, they are
@@ -179,7 +181,7 @@ func (in *listedInstance) statusAndWeight() (string, int) {
 		})
 	}
 	weight, _ := entry.Weight(false)
-	switch worst := entry.Worst(); {
+	switch status := shownStatus(&entry); {
 	case entry.HasDrain():
 		return "drained", weight
 	case slices.ContainsFunc(entry.Checks, func(c *health.Check) bool { return c.Type == health.TypeDrain }):
@@ -187,9 +189,19 @@ func (in *listedInstance) statusAndWeight() (string, int) {
 	// This case must follow those two, because their check has the ID of a maintenance check.
 	case in.Checks.AggregatedStatus() == api.HealthMaint:
 		return api.HealthMaint, weight
-	case in.FailOpen && worst != health.Passing:
-		return string(worst) + ", fails open", weight
+	case in.FailOpen && status != string(health.Passing):
+		return status + ", fails open", weight
 	default:
-		return string(worst), weight
+		return status, weight
 	}
+}
+
+// shownStatus returns the worst status of an instance's checks. The result is "unknown" if a check
+// has an unknown status, and none is critical or has a warning.
+func shownStatus(e *health.Entry) string {
+	worst := e.Worst()
+	if worst == health.Passing && slices.ContainsFunc(e.Checks, func(c *health.Check) bool { return !c.Status.Known() }) {
+		return "unknown"
+	}
+	return string(worst)
 }

@@ -80,7 +80,7 @@ func TestCatalogInstances(t *testing.T) {
 		)}},
 		{"special characters", []string{"a/b ?#%"}, clitest.Want{Out: clitest.Lines(
 			`Node  ID        Address    Status   Weight  Tags`,
-			`n6    x\x1b[2J  192.0.2.1  passing  1       one\ntwo`,
+			`n6    x\x1b[2J  192.0.2.1  unknown  1       one\ntwo`,
 		)}},
 		{"no match", []string{"-tag=v9", "web"}, clitest.Want{Err: `No instance of "web" matches.`}},
 		{"misspelled", []string{"wbe"}, clitest.Want{Err: "The service \"wbe\" is unknown: no instance of it was found.\nDid you mean \"web\"?"}},
@@ -126,5 +126,26 @@ func TestCatalogInstancesAllowsStaleReads(t *testing.T) {
 	got := runLine("", "catalog", "instances", "-http-addr="+stub.Address(), "-stale", "-datacenter=east", "web")
 	if got.Code != 0 || !strings.Contains(got.Out, "web-1") {
 		t.Errorf("got %+v, want the instance web-1", got)
+	}
+}
+
+func TestNoCommandShowsAnUnknownStatusAsPassing(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t)
+	for _, status := range []string{"critical", "Passing"} {
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "storage", "Address": "192.0.2.9", "Service": {"Service": "files"},
+			"Check": {"CheckID": "disk", "Name": "disk", "ServiceID": "files", "Status": %q}}`, status))
+	}
+	a.Put(t, "/v1/traffic/files", `{"MinHealthyPercent": 1}`)
+	for line, want := range map[string]string{
+		"catalog instances files": " unknown ",
+		"traffic show files":      " unknown ",
+		"why files":               `is in the unknown status "Passing"`,
+		"status":                  `has the unknown status "Passing" from check "disk"`,
+	} {
+		got := runLine("", append(strings.Fields(line), "-http-addr="+a.HTTP)...)
+		if !strings.Contains(got.Out, want) || strings.Contains(got.Out, "passed check") || strings.Contains(got.Out, "Nothing needs attention") {
+			t.Errorf("%s: got %+v, want %s", line, got, want)
+		}
 	}
 }

@@ -266,7 +266,7 @@ func (s *trafficState) printShares(out io.Writer) {
 		if before := shareText(in.before); before != share {
 			share += " (was " + before + ")"
 		}
-		rows = append(rows, []string{cli.Printable(in.Service.Node), cli.Printable(in.Service.ID), string(in.Worst()), weight, share, cli.Printable(cmp.Or(in.Zone(), "-"))})
+		rows = append(rows, []string{cli.Printable(in.Service.Node), cli.Printable(in.Service.ID), shownStatus(in.Entry), weight, share, cli.Printable(cmp.Or(in.Zone(), "-"))})
 	}
 	zoned := slices.ContainsFunc(s.instances, func(in instance) bool { return in.Zone() != "" })
 	// With percentages or zone preference, the weights are computed and differ from those that the

@@ -131,29 +131,38 @@ func (r *readiness) reportedObstacle() string {
 // It excludes the target from queries for passing instances, and many scripts report a failure with
 // the exit code that means a warning.
 func (r *readiness) newWarning() string {
-	for _, id := range r.warningChecks() {
-		warned := slices.ContainsFunc(r.before, func(old catalogCheck) bool { return old.CheckID == id && old.Status != api.HealthPassing })
+	for _, c := range r.warningChecks() {
+		warned := slices.ContainsFunc(r.before, func(old catalogCheck) bool { return old.CheckID == c.CheckID && old.Status != api.HealthPassing })
 		if r.before != nil && !warned {
-			return fmt.Sprintf("check %q has a warning that it did not have before the drain", id)
+			return fmt.Sprintf("check %q has %s that it did not have before the drain", c.CheckID, c.warningText())
 		}
 	}
 	return ""
 }
 
-// warningChecks returns the IDs of the target's checks that have a warning.
-func (r *readiness) warningChecks() (ids []string) {
+// warningChecks returns the target's checks that have a warning or an unknown status.
+func (r *readiness) warningChecks() (checks []catalogCheck) {
 	for _, c := range r.checks {
-		if (c.Status == api.HealthWarning || slices.Contains(r.agentResults.Warnings, c.CheckID)) && (r.instance == "" || c.ServiceID != "") {
-			ids = append(ids, c.CheckID)
+		warns := c.Status == api.HealthWarning || !health.Status(c.Status).Known() || slices.Contains(r.agentResults.Warnings, c.CheckID)
+		if warns && (r.instance == "" || c.ServiceID != "") {
+			checks = append(checks, c)
 		}
 	}
-	return ids
+	return checks
+}
+
+// warningText names the state of a check that [readiness.warningChecks] has returned.
+func (c *catalogCheck) warningText() string {
+	if health.Status(c.Status).Known() {
+		return "a warning"
+	}
+	return fmt.Sprintf("an unknown status (%.64q)", c.Status)
 }
 
 func (r *readiness) warnings(verified map[string]bool, outwaited bool) (warnings []string) {
 	if r.before == nil {
-		for _, id := range r.warningChecks() {
-			warnings = append(warnings, fmt.Sprintf("check %q has a warning, which was accepted because its status before the drain is unknown", id))
+		for _, c := range r.warningChecks() {
+			warnings = append(warnings, fmt.Sprintf("check %q has %s, which was accepted because its status before the drain is unknown", c.CheckID, c.warningText()))
 		}
 	}
 	if outwaited {

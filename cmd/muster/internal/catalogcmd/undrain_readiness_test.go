@@ -113,3 +113,18 @@ func TestOnlyALastingErrorMakesTheEarlierStatusUnknown(t *testing.T) {
 		}
 	}
 }
+
+func TestNewUnknownStatusIsAnObstacle(t *testing.T) {
+	for before, want := range map[string]string{
+		"passing":  `check "disk" has an unknown status ("CRITICAL") that it did not have before the drain`,
+		"CRITICAL": "",
+	} {
+		r := readiness{
+			registered: true, seen: map[string]time.Time{}, agentResults: &client.DrainChecks{Agent: "none"},
+			checks: []catalogCheck{{CheckID: "disk", Status: "CRITICAL"}}, before: []catalogCheck{{CheckID: "disk", Status: before}},
+		}
+		if got, _ := r.judge(time.Unix(0, 0)); got != want {
+			t.Errorf("after %s: got %q, want %q", before, got, want)
+		}
+	}
+}
