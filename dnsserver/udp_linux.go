@@ -3,7 +3,6 @@ package dnsserver
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"net/netip"
 	"os"
 	"syscall"
@@ -110,9 +109,9 @@ func newMultiIO(p *packetSocket) (*multiIO, error) {
 		}
 	}
 	// Test whether a seccomp filter forbids recvmmsg or sendmmsg. A call without messages neither
-	// reads nor sends anything.
+	// reads nor sends anything, and succeeds unless it is forbidden. A filter may return any error.
 	for _, number := range []uintptr{unix.SYS_RECVMMSG, unix.SYS_SENDMMSG} {
-		if _, err := m.callOnce(number, nil); errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) {
+		if _, err := m.callOnce(number, nil); err != nil {
 			m.close()
 			return nil, os.NewSyscallError("recvmmsg or sendmmsg", err)
 		}
