@@ -36,19 +36,26 @@ func (p *packetSocket) receiveBufferSize() (size int) {
 	return size
 }
 
-// writeLinkLocal sends one reply to a client with an IPv6 link-local address. It calls sendmsg with
-// the interface's index. Package net would need the interface's name, and finding that would list
-// all interfaces for each reply.
-func (p *packetSocket) writeLinkLocal(reply []byte, to *sender) error {
+// writePostponed sends one reply to a query that a [multiIO] has read. If the send buffer is full,
+// it sets sendBufferFull and waits.
+//
+// It calls sendmsg itself, because package net does not report that a write is waiting. For a client
+// with an IPv6 link-local address, that package would also list all interfaces for each reply, to
+// find the interface's name.
+func (p *packetSocket) writePostponed(reply []byte, to *sender) error {
 	raw, err := p.udp.SyscallConn()
 	if err != nil {
 		return err
 	}
-	address := &unix.SockaddrInet6{Addr: to.address.Addr().As16(), Port: int(to.address.Port()), ZoneId: to.scope}
+	address := socketAddressOf(to)
+	p.sending.Lock()
+	defer p.sending.Unlock()
 	var sendErr error
 	err = raw.Write(func(fd uintptr) bool {
 		sendErr = unix.Sendmsg(int(fd), reply, to.source, address, unix.MSG_DONTWAIT)
-		return sendErr != unix.EAGAIN
+		full := sendErr == unix.EAGAIN
+		p.sendBufferFull.Store(full)
+		return !full
 	})
 	return cmp.Or(err, sendErr)
 }
@@ -142,6 +149,7 @@ func (m *multiIO) read(wait bool) (_ []packet, full bool, err error) {
 	for i := range c.count {
 		h, p := &m.received[i], &m.packets[i]
 		p.query = m.memory[i*bufferStride:][:h.length:h.length]
+		p.from.batched = true
 		p.from.address, p.from.scope = addressOf(&m.addresses[i])
 		p.from.source = m.sources.of(m.controls[i*m.socket.controlSize:][:h.Controllen])
 	}
@@ -149,6 +157,12 @@ func (m *multiIO) read(wait bool) (_ []packet, full bool, err error) {
 }
 
 func (m *multiIO) write(batch []packet) []packet {
+	// Linux accepts a packet as soon as the send buffer has any space, but wakes a waiting writer
+	// only when the buffer is half empty. If batches kept taking each bit of space, the workers would
+	// never send a reply.
+	if m.socket.sendBufferFull.Load() {
+		return batch
+	}
 	var positions [udpBatchSize]int // the position in the batch of each message
 	messages := m.sent[:0]
 	for i := range batch {
@@ -228,4 +242,13 @@ func addressOf(raw *unix.RawSockaddrInet6) (_ netip.AddrPort, scope uint32) {
 		return netip.AddrPortFrom(netip.AddrFrom4((*unix.RawSockaddrInet4)(unsafe.Pointer(raw)).Addr), port), 0
 	}
 	return netip.AddrPortFrom(netip.AddrFrom16(raw.Addr), port), raw.Scope_id
+}
+
+// socketAddressOf is the inverse of [addressOf].
+func socketAddressOf(s *sender) unix.Sockaddr {
+	ip, port := s.address.Addr(), int(s.address.Port())
+	if ip.Is4() {
+		return &unix.SockaddrInet4{Addr: ip.As4(), Port: port}
+	}
+	return &unix.SockaddrInet6{Addr: ip.As16(), Port: port, ZoneId: s.scope}
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"runtime"
 	"testing"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -66,5 +67,34 @@ func TestAnyErrorOfAFilterSelectsSinglePackets(t *testing.T) {
 			}
 			io.close()
 		}
+	}
+}
+
+// The send buffer of a loopback socket never fills, so a filter gives the worker the same error.
+func TestBatchesYieldToAWorkerThatWaitsToSend(t *testing.T) {
+	socket := newLoopbackSocket(t)
+	io := socket.newBatchIO()
+	defer io.close()
+	newCountingClient(t, socket.conn.LocalAddr().String()).send("web.service.consul")
+	batch, _, err := io.read(true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	reply, client := []byte("reply"), batch[0].from
+	batch[0].reply = reply
+
+	gaveUp := goFiltered(t, unix.EAGAIN, []uint32{unix.SYS_SENDMSG, unix.SYS_SENDTO}, func() { socket.write(reply, &client) })
+	for deadline := time.Now().Add(30 * time.Second); len(io.write(batch)) == 0; runtime.Gosched() {
+		if time.Now().After(deadline) {
+			t.Fatal("batches are still sent while a worker waits")
+		}
+	}
+	socket.conn.SetWriteDeadline(time.Unix(1, 0))
+	<-gaveUp
+
+	socket.conn.SetWriteDeadline(time.Time{})
+	socket.write(reply, &client)
+	if unsent := io.write(batch); len(unsent) > 0 {
+		t.Error("batches are not sent although a worker has found space")
 	}
 }

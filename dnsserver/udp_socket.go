@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
+	"sync"
+	"sync/atomic"
 
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
@@ -29,6 +31,12 @@ type packetSocket struct {
 	// query, which the kernel reports in a control message.
 	controlSize int
 	logger      *slog.Logger
+	// sendBufferFull is set while a worker waits for space in the send buffer. The goroutines that
+	// read batches then pass their replies to workers too, so that all replies wait in one line.
+	sendBufferFull atomic.Bool
+	// sending makes workers that have to wait send in the order of their arrival. The write lock of
+	// package net does not: a worker that has just sent a reply can take that lock again at once.
+	sending sync.Mutex
 }
 
 func newPacketSocket(conn net.PacketConn, logger *slog.Logger) (*packetSocket, error) {
@@ -60,8 +68,8 @@ func (p *packetSocket) write(reply []byte, to *sender) {
 	case len(reply) == 0:
 	case p.udp == nil:
 		_, err = p.conn.WriteTo(reply, to.generic)
-	case to.scope != 0:
-		err = p.writeLinkLocal(reply, to)
+	case to.batched:
+		err = p.writePostponed(reply, to)
 	case to.source == nil:
 		_, err = p.udp.WriteToUDPAddrPort(reply, to.address)
 	default:
@@ -82,6 +90,8 @@ type sender struct {
 	// scope is the index of the network interface of a client with an IPv6 link-local address. It
 	// is zero for other clients, and if the address above already names the interface in its zone.
 	scope uint32
+	// batched is set if the query was read with recvmmsg.
+	batched bool
 	// generic is the client's address if the socket is not a *net.UDPConn. The fields above are
 	// then unused.
 	generic net.Addr

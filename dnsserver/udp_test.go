@@ -326,6 +326,10 @@ func TestBatchIO(t *testing.T) {
 						if !p.from.host().IsLoopback() {
 							t.Errorf("the sender is %v", p.from.host())
 						}
+						if len(p.query) == 2 { // send some replies as a worker does
+							socket.write(p.reply, &p.from)
+							p.reply = nil
+						}
 					}
 					io.write(batch)
 					seen += len(batch)
