@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/miekg/dns"
@@ -241,6 +242,43 @@ func TestQueuedQueryDiscardsItsLookupResult(t *testing.T) {
 			t.Errorf("kept = %t, want %t", kept, wantKept)
 		}
 	}
+}
+
+// discardingConn is a socket that drops all replies.
+type discardingConn struct{ net.PacketConn }
+
+func (discardingConn) WriteTo(p []byte, _ net.Addr) (int, error) { return len(p), nil }
+
+func TestWorkersStartOneAfterAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var begun atomic.Int32
+		lookup, release := newMemoryCatalog(), make(chan struct{})
+		lookup.wait = func(context.Context) {
+			begun.Add(1)
+			<-release
+		}
+		w := newPacketWorkers(t.Context(), newServer(t, lookup), 0)
+		defer w.finish()
+		defer close(release)
+		add := func() {
+			w.add(&postponedQuery{socket: &packetSocket{conn: discardingConn{}}, query: packedQuery(t, 1, "slow.service.consul", "A")})
+		}
+		expect := func(want int32, when string) {
+			synctest.Wait()
+			if got := begun.Load(); got != want {
+				t.Errorf("%d queries have begun %s, want %d", got, when, want)
+			}
+		}
+		w.running, w.starting, w.free = 1, 1, 1 // the first worker has not been scheduled yet
+		for range 3 {
+			add()
+		}
+		expect(0, "before the first worker")
+		w.group.Go(w.work)
+		expect(3, "after the first worker")
+		add()
+		expect(4, "after a later query")
+	})
 }
 
 // congestedIO is a batchIO whose socket has a full send buffer whenever a reader writes to it.

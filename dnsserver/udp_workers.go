@@ -43,6 +43,9 @@ type packetWorkers struct {
 
 	mu      sync.Mutex
 	running int
+	// starting is how many of the running workers have not begun to work. Only the first of them has
+	// a goroutine; see [packetWorkers.startNext].
+	starting int
 	// free is the number of idle workers minus the number of queries in the queue. It is negative
 	// while queries wait for a worker.
 	free int
@@ -77,7 +80,10 @@ func (w *packetWorkers) reserve(q *postponedQuery) bool {
 		w.free--
 	case w.running < maxUDPQueries:
 		w.running++
-		w.group.Go(w.work)
+		w.starting++
+		if w.starting == 1 {
+			w.group.Go(w.work)
+		}
 	case w.space >= size:
 		w.free--
 		w.space -= size
@@ -92,6 +98,7 @@ func (w *packetWorkers) reserve(q *postponedQuery) bool {
 
 // work answers queries until the queue is closed, or until enough other workers are free.
 func (w *packetWorkers) work() {
+	w.startNext()
 	for q := range w.queue {
 		w.dequeued(q)
 		w.answer(q)
@@ -100,6 +107,19 @@ func (w *packetWorkers) work() {
 		if retired {
 			return
 		}
+	}
+}
+
+// startNext records that a worker has begun, and starts the goroutine of the next one. Workers start
+// one after another, so that the first queries of a burst can finish before the last ones begin. If
+// all began at once, a large burst would overflow the queues for recursors and other datacenters,
+// however quickly those respond.
+func (w *packetWorkers) startNext() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.starting--
+	if w.starting > 0 {
+		w.group.Go(w.work)
 	}
 }
 
