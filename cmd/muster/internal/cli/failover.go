@@ -61,6 +61,38 @@ func AnyAgent(ctx context.Context) context.Context {
 	return context.WithValue(ctx, anyAgentKey{}, true)
 }
 
+type moveOnKey struct{}
+
+// MoveOnAfter returns a context for a request that the caller repeats regularly. If an agent has
+// not responded to the request after delay, the client's later requests begin with the next
+// fallback agent. The request itself is not canceled, because the agent may be merely slow.
+func MoveOnAfter(ctx context.Context, delay time.Duration) context.Context {
+	return context.WithValue(ctx, moveOnKey{}, delay)
+}
+
+// MoveOnDelay returns the delay that [MoveOnAfter] has set in ctx, or zero if there is none.
+func MoveOnDelay(ctx context.Context) time.Duration {
+	delay, _ := ctx.Value(moveOnKey{}).(time.Duration)
+	return delay
+}
+
+// moveOn makes later requests begin with the agent after the one at index i, unless they already
+// begin with another agent.
+func (f *failover) moveOn(i int) {
+	f.current.CompareAndSwap(int32(i), int32((i+1)%len(f.bases)))
+}
+
+// moveOnIfSlow calls moveOn after the delay that [MoveOnAfter] has set in ctx, if any. The caller
+// must call stop when its attempt at the agent with index i has ended.
+func (f *failover) moveOnIfSlow(ctx context.Context, i int) (stop func()) {
+	delay := MoveOnDelay(ctx)
+	if delay == 0 {
+		return func() {}
+	}
+	timer := time.AfterFunc(delay, func() { f.moveOn(i) })
+	return func() { timer.Stop() }
+}
+
 // roundTrip tries the agents in turn, and returns the first response. If all attempts fail, it
 // returns the first error. It never repeats a write that may already have been sent. If f is nil,
 // or the request must not fail over, it only tries the configured agent.
@@ -83,11 +115,13 @@ func (f *failover) roundTrip(transport http.RoundTripper, request *http.Request)
 			unreachable++
 			continue
 		}
+		stop := f.moveOnIfSlow(request.Context(), i)
 		response, connected, err := sendTo(transport, request, f.bases[i]+path, func() { slow.Stop() })
+		stop()
 		if err == nil {
 			return response, nil
 		}
-		f.current.CompareAndSwap(int32(i), int32((i+1)%len(f.bases)))
+		f.moveOn(i)
 		if connected && request.Method != http.MethodGet {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -90,6 +91,44 @@ func TestDeadAgentsTimeOutTogether(t *testing.T) {
 				t.Errorf("%q is alive: got %s", alive, &out)
 			}
 			time.Sleep(fallbackTimeout) // the probes end
+		})
+	}
+}
+
+// slowAgents is a transport on which each host responds after its own delay. The status of a
+// response is the name of the host.
+type slowAgents map[string]time.Duration
+
+func (s slowAgents) RoundTrip(r *http.Request) (*http.Response, error) {
+	<-time.After(s[r.URL.Host])
+	return &http.Response{Status: r.URL.Host}, r.Context().Err()
+}
+
+func TestLaterRequestsAvoidASlowAgent(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		moveOn, latency time.Duration
+		wantNext        string
+	}{
+		{"slow agent", 2 * time.Second, time.Minute, "second"},
+		{"prompt agent", 2 * time.Second, time.Second, "first"},
+		{"blocking query", 0, time.Minute, "first"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := &failover{bases: []string{"http://first", "http://second", "http://third"}}
+			send := func(ctx context.Context, want string) {
+				request := httptest.NewRequestWithContext(ctx, "PUT", "http://first/v1/session/renew/id", nil)
+				response, err := f.roundTrip(slowAgents{"first": c.latency}, request)
+				if err != nil || response.Status != want {
+					t.Errorf("%s: got %+v and %v, want a response from %s", c.name, response, err, want)
+				}
+			}
+			var requests sync.WaitGroup
+			requests.Go(func() { send(MoveOnAfter(t.Context(), c.moveOn), "first") })
+			requests.Go(func() { send(MoveOnAfter(t.Context(), c.moveOn), "first") })
+			time.Sleep(3 * time.Second) // the interval between renewals, in virtual time
+			send(t.Context(), c.wantNext)
+			requests.Wait()
 		})
 	}
 }

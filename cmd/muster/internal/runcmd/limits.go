@@ -20,6 +20,10 @@ const (
 	// session. It is long enough for sessionQueryWait, the jitter that the agent adds to that wait,
 	// and a leader election.
 	sessionRequestTimeout = 90 * time.Second
+	// slowRenewal is how long a renewal may stay unanswered before later requests go to a fallback
+	// agent. It is shorter than lockRenewal, because the next renewal is the last one that can
+	// succeed within renewalTimeout.
+	slowRenewal = lockRenewal - 500*time.Millisecond
 	// exitBrokenPipe is the exit code that shells report for SIGPIPE.
 	exitBrokenPipe = 141
 	// maxExecLine is the maximum length of an output line in bytes. Longer lines are split.

@@ -461,3 +461,20 @@ func TestLockReturnsLockOrErrorDespiteLateSignal(t *testing.T) {
 		}
 	})
 }
+
+// If a renewal hangs, only the next one can still save the session. The client must therefore have
+// moved on to a fallback agent before that renewal is sent.
+func TestRenewalsMoveOnInTime(t *testing.T) {
+	withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+		c := newContender(t, agent, 1, 0)
+		delays := make(chan time.Duration, 1)
+		c.setIntercept(func(request *http.Request) (*http.Response, error) {
+			c.setIntercept(nil)
+			delays <- cli.MoveOnDelay(request.Context())
+			return c.deliverAfter(testLatency, request)
+		})
+		if delay := <-delays; delay <= 0 || delay >= lockRenewal {
+			t.Errorf("the client moves on after %v, want a delay below %v", delay, lockRenewal)
+		}
+	})
+}

@@ -130,6 +130,7 @@ func openLockSession(ctx context.Context, clients sessionClients, name string, a
 //
 // renew sends a request at every tick, even if an earlier request is still unanswered. The earlier
 // request may be stuck on a dead connection, but it may also be merely slow, so it is not canceled.
+// If there are fallback agents, the new request goes to the next agent in that case.
 func (s *lockSession) renew(ctx context.Context, renewed time.Time) {
 	const noResponse = "the agent did not respond"
 	tick := time.NewTicker(lockRenewal)
@@ -169,7 +170,7 @@ type renewal struct {
 // canceled first.
 func (s *lockSession) sendRenewal(ctx context.Context, results chan<- renewal) {
 	result := renewal{sent: time.Now()}
-	limited, cancel := context.WithTimeout(ctx, renewalTimeout)
+	limited, cancel := context.WithTimeout(cli.MoveOnAfter(ctx, slowRenewal), renewalTimeout)
 	defer cancel()
 	result.entry, _, result.err = s.client.Session().Renew(s.id, (&api.WriteOptions{}).WithContext(limited))
 	select {
