@@ -19,7 +19,8 @@ const (
 	noLeaderAdvice = `Electing a leader requires a quorum: more than half of the servers must be running and
 connected. "muster members" shows which are running; if it lists no server, this agent
 has not joined a cluster. "muster operator raft list-peers -stale" shows the voters. The
-agent's log reports connection errors. Reads with -stale do not need a leader.
+agent's log reports connection errors. Reads with -stale do not need a leader, but can
+fail at a server that has had no leader since its last start.
 If quorum is permanently lost, see "muster operator raft recover -h".
 `
 )

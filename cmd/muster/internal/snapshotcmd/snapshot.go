@@ -105,10 +105,22 @@ func (r *saveRunner) save(streams cli.Streams, path string, parts []string) (sav
 	return saveSnapshot(ctx, &r.connection, dir, func(meta state.ArchiveMeta) string { return appendParts(base, parts, meta) })
 }
 
+// staleSaveAdvice is printed if a save with -stale fails because there is no leader.
+const staleSaveAdvice = `A server cannot provide a snapshot until it has had a leader since its last start. Use
+-http-addr to select a server that has kept running, or start enough servers for a quorum.
+"muster members" shows which servers are running.
+If quorum is permanently lost, see "muster operator raft recover -h".
+`
+
 // report prints the result of a save, or returns err with context if the save failed.
 func (r *saveRunner) report(out, errs io.Writer, saved savedSnapshot, err error) error {
 	if err != nil {
-		return fmt.Errorf("cannot save a snapshot: %w", err)
+		err = fmt.Errorf("cannot save a snapshot: %w", err)
+		// The default advice for this error recommends -stale, which has just failed.
+		if bool(r.connection.Stale) && strings.Contains(err.Error(), cli.NoLeader) {
+			return cli.WithAdvice(err, staleSaveAdvice)
+		}
+		return err
 	}
 	if saved.warning != "" {
 		fmt.Fprintf(errs, "Warning: %s\n", saved.warning)

@@ -246,6 +246,28 @@ func TestSnapshotSaveWarns(t *testing.T) {
 	}
 }
 
+func TestSnapshotSaveAdvisesStaleOnlyIfItIsMissing(t *testing.T) {
+	for _, test := range []struct {
+		flag, failure string
+		want          string
+		advisesStale  bool
+	}{
+		{"-stale=false", "No cluster leader", "requires a quorum", true},
+		{"-stale", "No cluster leader", staleSaveAdvice, false},
+		{"-stale", "No known Consul servers", "cannot reach a server", false},
+	} {
+		agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, test.failure, http.StatusInternalServerError)
+		}))
+		got := runLine("", "snapshot", "save", test.flag, "-http-addr="+agent.URL, filepath.Join(t.TempDir(), "x"))
+		agent.Close()
+		got.Check(t, clitest.Want{Err: test.want, Code: 1})
+		if strings.Contains(got.Err, "-stale") != test.advisesStale {
+			t.Errorf("%s, %s: got %s", test.flag, test.failure, got.Err)
+		}
+	}
+}
+
 func TestSnapshotRestore(t *testing.T) {
 	whole := archiveOf(t, "a")
 	file := newFile(t, "x.snap", whole)
