@@ -21,7 +21,7 @@ func (s *Sockets) limitBy(c Config) {
 		s.HTTP[i] = s.limiter.Listen(l)
 	}
 	for i, l := range s.HTTPS {
-		s.HTTPS[i] = secureLimited(s.limiter.Listen(l), c.TLS)
+		s.HTTPS[i] = secure(s.limiter.Listen(l), c.TLS)
 	}
 }
 

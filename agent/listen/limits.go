@@ -27,12 +27,33 @@ const (
 	// maxRefusals is the maximum number of connections that are being sent a 429 response at once.
 	// Further refused connections are closed without a response.
 	maxRefusals = 64
-	// maxHandshakes is the maximum number of concurrent TLS handshakes on one listener. Further
-	// clients wait.
-	maxHandshakes = 256
+	// maxClientHandshakes is the maximum number of concurrent TLS handshakes of one client address
+	// on one listener. Further connections of that address wait. They are not refused, because the
+	// address may be a proxy with many healthy clients.
+	maxClientHandshakes = 256
+	// maxHandshakes is the maximum number of concurrent TLS handshakes on one listener, which
+	// bounds their memory. Further clients wait. It leaves room for other clients while all
+	// handshakes of one address are stalled.
+	maxHandshakes = 2 * maxClientHandshakes
+	// handshakeStall is how long after its last successful handshake an address with waiting
+	// connections counts as stalled. The listener then stops pacing itself by that address, so this
+	// is also the longest time for which the start of a stall delays other addresses.
+	handshakeStall = 500 * time.Millisecond
+	// maxDNSTLSConns is the maximum number of open connections for DNS over TLS, including those
+	// that have not finished their handshake. They may use only 1/dnsTLSFileShare of the process's
+	// file descriptors, but the limit is at least minDNSTLSConns, so that one address can still
+	// have the 1,024 connections that the DNS server serves at once.
+	maxDNSTLSConns  = 5120
+	minDNSTLSConns  = 1280
+	dnsTLSFileShare = 4
+	// dnsTLSConnsPerFree is how many connections for DNS over TLS one address may have for each
+	// connection that is still free. A proxy can thus use four fifths of the limit, which is as
+	// many connections as Linux queues for a listener by default.
+	dnsTLSConnsPerFree = 4
 	// alertDelay is how long the alert that rejects a client's certificate is delayed, so that the
 	// client can send its first request. See [lateAlert].
 	alertDelay = 50 * time.Millisecond
-	// refusalLogInterval is the minimum time between two warnings about failed TLS handshakes.
+	// refusalLogInterval is the minimum time between two warnings about failed TLS handshakes,
+	// or about refused connections for DNS over TLS.
 	refusalLogInterval = time.Second
 )

@@ -24,7 +24,7 @@ func (s *Sockets) OpenProtocol(p Protocol) ([]net.Listener, error) {
 		}
 		l = &admitListener{l, p.Admit}
 		if p.TLS != nil {
-			l = secureLimited(l, *p.TLS)
+			l = secure(l, *p.TLS)
 		}
 		opened, s.protocols = append(opened, l), append(s.protocols, l)
 	}

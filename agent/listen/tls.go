@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/tlsconn"
 )
@@ -27,7 +28,10 @@ type TLS struct {
 }
 
 // tlsListener wraps a listener, and returns connections only after their TLS handshake has
-// succeeded. Handshakes run concurrently, so a slow or rejected client does not delay others.
+// succeeded. A connection takes a handshake slot once it has sent its first byte. One client
+// address can hold only some of the slots, so its stalled handshakes delay only its own
+// connections. Stalled handshakes from several addresses can still take all slots until they time
+// out.
 type tlsListener struct {
 	net.Listener
 	cfg            TLS
@@ -37,9 +41,8 @@ type tlsListener struct {
 	tasks          sync.WaitGroup
 	ready          chan accepted
 	handshakeSlots chan struct{} // semaphore that limits concurrent handshakes
+	clientSlots    clientSlots
 	open           tlsconn.Tracker[*tls.Config]
-	// limited is set if the underlying listener bounds the number of connections.
-	limited bool
 
 	mu     sync.Mutex
 	warned time.Time // when a failure was last logged as a warning
@@ -50,18 +53,11 @@ type accepted struct {
 	err  error
 }
 
+// secure adds TLS to l. The listener l must limit its open connections, because connections that
+// are silent or wait for a handshake slot have no other limit.
 func secure(l net.Listener, cfg TLS) *tlsListener {
 	s := &tlsListener{Listener: l, cfg: cfg, ready: make(chan accepted), handshakeSlots: make(chan struct{}, maxHandshakes)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	return s
-}
-
-// secureLimited is like secure, for a listener that already limits its number of connections. A
-// connection then takes a handshake slot only after it has sent its first byte, so idle connections
-// cannot delay other clients.
-func secureLimited(l net.Listener, cfg TLS) *tlsListener {
-	s := secure(l, cfg)
-	s.limited = true
 	return s
 }
 
@@ -99,14 +95,16 @@ func (l *tlsListener) run() {
 	var handshakes sync.WaitGroup
 	defer handshakes.Wait()
 	for {
+		// While all slots are taken, new connections wait in the kernel's backlog, where they do
+		// not count against the connection limits.
 		select {
 		case l.handshakeSlots <- struct{}{}:
+			<-l.handshakeSlots
 		case <-l.ctx.Done():
 			return
 		}
 		conn, err := l.Listener.Accept()
 		if err != nil {
-			<-l.handshakeSlots
 			if errors.Is(err, net.ErrClosed) {
 				handshakes.Wait()
 				l.deliver(accepted{err: err})
@@ -115,51 +113,57 @@ func (l *tlsListener) run() {
 			l.deliver(accepted{err: err})
 			continue
 		}
-		handshakes.Go(func() {
-			defer func() { <-l.handshakeSlots }()
-			if l.limited {
-				<-l.handshakeSlots
-				conn = l.awaitHello(conn)
-				l.handshakeSlots <- struct{}{} // cannot block forever: Close aborts all handshakes
-			}
-			secure, err := l.handshake(conn)
-			if err != nil {
-				l.refused(conn.RemoteAddr(), err)
-				return
-			}
-			if !l.deliver(accepted{conn: secure}) {
-				_ = secure.Close()
-			}
-		})
+		handshakes.Go(func() { l.establish(conn) })
+		// Accept a burst from a healthy proxy no faster than its handshakes finish. The waiting
+		// connections would otherwise exceed the proxy's connection limit, and be refused.
+		l.clientSlots.awaitProgress(ClientAddr(conn))
 	}
 }
 
-// awaitHello waits for the first byte from conn. It returns a connection whose first Read returns
-// that byte, or the error that occurred.
-func (l *tlsListener) awaitHello(conn net.Conn) net.Conn {
+// establish performs the handshake of conn when slots are free, and passes the connection to
+// Accept. The waits for the slots cannot last forever, because every handshake has a timeout, and
+// Close aborts all handshakes.
+func (l *tlsListener) establish(conn net.Conn) {
+	first, err := l.awaitHello(conn)
+	if err != nil {
+		_ = conn.Close()
+		l.refused(conn.RemoteAddr(), certs.Explain(err))
+		return
+	}
+	release := l.clientSlots.take(ClientAddr(conn))
+	l.handshakeSlots <- struct{}{}
+	defer func() { <-l.handshakeSlots }()
+	secure, err := l.handshake(&peekedConn{countedConn: countedConn{Conn: conn, closed: func() {}}, first: first})
+	defer release(err == nil)
+	if err != nil {
+		l.refused(conn.RemoteAddr(), err)
+		return
+	}
+	if !l.deliver(accepted{conn: secure}) {
+		_ = secure.Close()
+	}
+}
+
+// awaitHello waits for the first byte from conn, and returns it.
+func (l *tlsListener) awaitHello(conn net.Conn) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(l.ctx, l.cfg.Timeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	c := &peekedConn{countedConn: countedConn{Conn: conn, closed: func() {}}, first: make([]byte, 1)}
-	_, c.err = io.ReadFull(conn, c.first)
-	if c.err != nil {
-		c.err = cmp.Or(ctx.Err(), c.err)
+	first := make([]byte, 1)
+	if _, err := io.ReadFull(conn, first); err != nil {
+		return nil, cmp.Or(ctx.Err(), err)
 	}
-	return c
+	return first, nil
 }
 
-// peekedConn is a connection whose first read has already happened.
+// peekedConn is a connection from which the bytes in first have already been read.
 type peekedConn struct {
 	countedConn
 	first []byte
-	err   error
 }
 
-// Read begins with the result of the first read.
+// Read returns the bytes that were already read, and then continues with the connection.
 func (c *peekedConn) Read(b []byte) (int, error) {
-	if c.err != nil {
-		return 0, c.err
-	}
 	if len(c.first) == 0 {
 		return c.Conn.Read(b)
 	}

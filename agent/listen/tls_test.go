@@ -144,7 +144,7 @@ func TestStopAcceptingFinishesHandshakes(t *testing.T) {
 	for _, silent := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			raw := pipeListener{unused, make(chan net.Conn)}
-			l := secureLimited(raw, TLS{Config: func() *tls.Config { return config }, Timeout: time.Hour, Logger: slog.New(slog.DiscardHandler)})
+			l := secure(raw, TLS{Config: func() *tls.Config { return config }, Timeout: time.Hour, Logger: slog.New(slog.DiscardHandler)})
 			defer l.cancel()
 			accepted := make(chan int)
 			go func() {

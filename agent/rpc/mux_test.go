@@ -347,6 +347,35 @@ func TestSlowHellos(t *testing.T) {
 	})
 }
 
+// sourcedConn is a connection that seems to come from the TCP address 192.0.2.host.
+type sourcedConn struct {
+	net.Conn
+	host byte
+}
+
+func (c sourcedConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, c.host)} }
+
+func TestStalledAddressLeavesRoomForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		listener := newPipeListener()
+		m := NewMux(MuxConfig{Listener: listener, ID: "a", Cluster: cluster(blue)})
+		go func() { _ = m.Run(t.Context()) }()
+		dial := func(host byte) net.Conn {
+			near, far := net.Pipe()
+			listener.conns <- sourcedConn{far, host}
+			return near
+		}
+		for range MaxHandshakes {
+			stalled := dial(1)
+			go func() { _, _ = io.Copy(io.Discard, stalled) }()
+		}
+		h := hello{protocol: ProtocolRaft, form: FormPlain, cluster: blue, target: "a"}
+		if err := exchangeHello(dial(2), h, time.Now().Add(time.Second)); err != nil {
+			t.Errorf("another address was refused: %v", err)
+		}
+	})
+}
+
 func TestNobodyAccepts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := newPipeListener()

@@ -1,0 +1,57 @@
+package listen
+
+import (
+	"log/slog"
+	"net"
+	"net/netip"
+	"sync/atomic"
+
+	"golang.org/x/time/rate"
+)
+
+// dnsTLSLimit limits the open connections of all listeners for DNS over TLS. The DNS server's own
+// limit is not enough, because the server gets a connection only after the handshake.
+type dnsTLSLimit struct {
+	limit    int
+	logger   *slog.Logger
+	open     atomic.Int64
+	byClient Counter[netip.Addr]
+	warnings rate.Sometimes
+}
+
+// newDNSTLSLimit returns the limit for a process that may open fileLimit files. Zero means that
+// the number of files is unknown.
+func newDNSTLSLimit(fileLimit uint64, logger *slog.Logger) *dnsTLSLimit {
+	limit := uint64(maxDNSTLSConns)
+	if fileLimit > 0 {
+		limit = min(limit, max(fileLimit/dnsTLSFileShare, minDNSTLSConns))
+	}
+	return &dnsTLSLimit{limit: int(limit), logger: logger, warnings: rate.Sometimes{Interval: refusalLogInterval}}
+}
+
+// secure returns a TLS listener for l, whose connections count against the limit.
+func (d *dnsTLSLimit) secure(l net.Listener, cfg TLS) *tlsListener {
+	return secure(&admitListener{l, d.admit}, cfg)
+}
+
+// admit counts conn until the returned connection is closed. It returns nil if conn must be
+// refused. The more connections are open, the fewer one address may have, so the address with the
+// most connections is refused while there is still room for the others.
+func (d *dnsTLSLimit) admit(conn net.Conn) net.Conn {
+	client := ClientAddr(conn)
+	others := int(d.open.Add(1)) - 1
+	free := d.limit - others
+	admitted := free > 0 && d.byClient.Add(client, free*dnsTLSConnsPerFree)
+	if !admitted {
+		d.open.Add(-1)
+		d.warnings.Do(func() {
+			d.logger.Warn("refused a connection for DNS over TLS: this address has too many of the open connections",
+				"from", conn.RemoteAddr().String(), "open", others, "limit", d.limit)
+		})
+		return nil
+	}
+	return AfterClose(conn, func() {
+		d.byClient.Remove(client)
+		d.open.Add(-1)
+	})
+}
