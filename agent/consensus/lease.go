@@ -74,6 +74,7 @@ type peerAcks struct {
 	lastAcked time.Duration // when the newest acknowledged request was sent
 	match     uint64
 	fresh     bool
+	promoted  time.Duration // when this leader began to make the follower a voter
 }
 
 const never = time.Duration(-1)
@@ -169,7 +170,7 @@ func (l *lease) peerInTerm(term uint64, id string) *peerAcks {
 	}
 	peer := l.peers[id]
 	if peer == nil {
-		peer = &peerAcks{until: never, lastAcked: never}
+		peer = &peerAcks{until: never, lastAcked: never, promoted: never}
 		l.peers[id] = peer
 	}
 	return peer
@@ -244,11 +245,19 @@ func (l *lease) recordMatch(term uint64, id string, sent time.Duration, index ui
 // earlier acknowledgments no longer count.
 func (l *lease) recordFresh(term uint64, id string, sent time.Duration) {
 	l.updatePeer(term, id, func(peer *peerAcks) {
-		if !peer.fresh {
-			peer.match = 0
+		peer.lastAcked, peer.until, peer.round = max(peer.lastAcked, sent), never, 0
+		// The response to a request from before the promotion can be older than the admission.
+		if !peer.fresh && sent > peer.promoted {
+			peer.fresh, peer.match = true, 0
 		}
-		peer.lastAcked, peer.fresh, peer.until, peer.round = max(peer.lastAcked, sent), true, never, 0
 	})
+}
+
+// recordPromotion records that a server is about to become a voter, and has therefore been
+// admitted. Without this record, the server would count as fresh until its next heartbeat. If it
+// really is still fresh, its next response says so.
+func (l *lease) recordPromotion(term uint64, id string) {
+	l.updatePeer(term, id, func(peer *peerAcks) { peer.fresh, peer.promoted = false, l.clock() })
 }
 
 func (l *lease) updatePeer(term uint64, id string, change func(*peerAcks)) {

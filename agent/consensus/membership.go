@@ -10,9 +10,10 @@ import (
 
 // AddVoter adds a server to the configuration as a voter, or promotes a non-voter. It works only on
 // the leader. It returns the same errors as [Node.Apply], or an error that says why the new
-// configuration is invalid.
+// configuration is invalid. The caller must first admit a fresh server; see [Node.Admit].
 func (n *Node) AddVoter(ctx context.Context, id string) error {
 	err := n.reconfigure(ctx, func() raft.Future {
+		n.lease.recordPromotion(n.raft.CurrentTerm(), id)
 		return n.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, QueueTimeout)
 	})
 	if err != nil {

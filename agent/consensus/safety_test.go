@@ -387,6 +387,21 @@ func TestFreshServerKeepsItsProgress(t *testing.T) {
 	}
 }
 
+// A response that a server sent before its admission can arrive after its promotion.
+func TestLateResponseDoesNotMakeANewVoterFresh(t *testing.T) {
+	l := &lease{clock: func() time.Duration { return time.Second }, wall: time.Now, self: "a", members: func() []Peer { return firstPeers }}
+	l.recordFresh(1, "x", 0)
+	l.recordPromotion(1, "x")
+	l.recordFresh(1, "x", time.Second)
+	if l.progress(1)["x"].Fresh {
+		t.Error("a response from before the promotion marks the voter as fresh")
+	}
+	l.recordFresh(1, "x", 2*time.Second)
+	if !l.progress(1)["x"].Fresh {
+		t.Error("a response from after the promotion does not mark the voter as fresh")
+	}
+}
+
 // A server whose data was wiped refuses a vote, because it may have voted before the wipe. Refusing
 // pre-votes is not enough, because a candidate can skip the pre-vote.
 func TestWipedServerGrantsNoVote(t *testing.T) {

@@ -67,27 +67,15 @@ func (n *Node) TransferLeadership(ctx context.Context, id string) error {
 	return nil
 }
 
-// successors returns the IDs of the voters that have responded within the election timeout. Those
-// with the most complete log come first.
-//
-// Voters that were last seen without Raft state (see [Node.Fresh]) are returned only if there are no
-// others. They are worth a try, because only a heartbeat clears [Progress.Fresh]. That flag is
-// therefore briefly outdated for a server that was just admitted and promoted. transferTo asks the
-// server itself, and fails if the server is still fresh.
+// successors returns the IDs of the voters that have their Raft state, and have responded within
+// the election timeout. Those with the most complete log come first.
 func (n *Node) successors() []string {
 	known := n.FollowerProgress()
-	var ids, fresh []string
+	var ids []string
 	for id, p := range known {
-		switch {
-		case !p.Voter || p.LastContact < 0 || p.LastContact >= n.cfg.timeout():
-		case p.Fresh:
-			fresh = append(fresh, id)
-		default:
+		if p.Voter && !p.Fresh && p.LastContact >= 0 && p.LastContact < n.cfg.timeout() {
 			ids = append(ids, id)
 		}
-	}
-	if len(ids) == 0 {
-		ids = fresh
 	}
 	slices.SortFunc(ids, func(a, b string) int {
 		return cmp.Or(-cmp.Compare(known[a].Match, known[b].Match), cmp.Compare(a, b))

@@ -143,6 +143,9 @@ func TestTransferToNewVoter(t *testing.T) {
 		if err := leader.AddVoter(t.Context(), "b"); err != nil {
 			t.Fatal(err)
 		}
+		if p := leader.FollowerProgress()["b"]; p.Fresh {
+			t.Errorf("the new voter still counts as fresh: %+v", p)
+		}
 		if err := leader.TransferLeadership(t.Context(), ""); err != nil {
 			t.Fatal(err)
 		}
