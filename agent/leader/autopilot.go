@@ -108,7 +108,7 @@ func (d *Deps) runAutopilot(ctx context.Context) {
 		stats := d.collectStats(ctx)
 		servers := d.Raft.Servers()
 		d.demoteFresh(ctx, servers, stats)
-		report := d.buildReport(servers, stats)
+		report := d.buildReport(ctx, servers, stats)
 		d.Autopilot.report.Store(report)
 		inDispute := sync.OnceValue(func() bool { return d.inDispute(ctx) })
 		// Clean up right after a promotion. The new voter may replace a dead one, and the quorum is
@@ -156,15 +156,10 @@ func (d *Deps) collectStats(ctx context.Context) map[string]ServerStats {
 
 // buildReport decides for each server whether it is healthy, and computes the cluster's failure
 // tolerance.
-func (d *Deps) buildReport(servers []RaftServer, stats map[string]ServerStats) *Report {
+func (d *Deps) buildReport(ctx context.Context, servers []RaftServer, stats map[string]ServerStats) *Report {
 	config, self := d.Config(), d.Self().ID
 	mine := stats[self]
-	members := map[string]gossip.Member{}
-	for _, m := range d.Pool.Members() {
-		if other, ok := members[m.ID]; m.IsServer() && (!ok || other.Status != gossip.Alive) {
-			members[m.ID] = m
-		}
-	}
+	members := d.serverMembers()
 	report := &Report{Healthy: true, Leader: self}
 	stuck := d.findStuck(stats)
 	voters, healthy := 0, 0
@@ -174,6 +169,11 @@ func (d *Deps) buildReport(servers []RaftServer, stats map[string]ServerStats) *
 		h.Version = versionOf(&m)
 		h.Stats, h.Answered = stats[s.ID]
 		h.Reason = whyUnhealthy(&h, mine, config, stuck[s.ID])
+		if d.hasLeft(s.ID, m.Status) {
+			if err := d.mayRemove(ctx, s.ID); err != nil {
+				h.Reason = "it has left, but its removal is waiting: " + err.Error()
+			}
+		}
 		h.Healthy = h.Reason == ""
 		h.StableSince = d.Autopilot.since(s.ID, h.Healthy, time.Now())
 		if s.Voter {

@@ -29,6 +29,8 @@ type servers struct {
 	forced   []string
 	changes  []string
 	kept     map[string]string // why servers may not be added, by ID
+	needed   map[string]string // why servers may not be removed, by ID
+	pruned   []string
 }
 
 func (s *servers) Servers() []RaftServer {
@@ -79,6 +81,21 @@ func (s *servers) mayAdd(_ context.Context, id string) error {
 		return errors.New(why)
 	}
 	return nil
+}
+
+func (s *servers) mayRemove(_ context.Context, id string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if why := s.needed[id]; why != "" {
+		return errors.New(why)
+	}
+	return nil
+}
+
+func (s *servers) isPruned(id string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Contains(s.pruned, id)
 }
 
 func (s *servers) admit(_ context.Context, id, nonce string) error {
@@ -135,6 +152,13 @@ func looksAfter(t *testing.T, voters int, config state.AutopilotConfig, check fu
 		d := w.deps()
 		d.Raft, d.Stats, d.Admit, d.Autopilot, d.Initial = s, s.ask, s.admit, p, config
 		d.MayAdd, d.Logger = s.mayAdd, slog.New(slog.NewTextHandler(w, nil))
+		d.MayRemove, d.Pruned = s.mayRemove, s.isPruned
+		d.Outdated = func(id string) error {
+			if slices.ContainsFunc(w.Members(), func(m gossip.Member) bool { return m.ID == id && m.Tags["outdated"] != "" }) {
+				return errors.New("it is too old")
+			}
+			return nil
+		}
 		d.Address = func(id string) string { return id + ":8300" }
 		d.ForceLeave = func(_ context.Context, name string) error {
 			return s.change("force", name, func() { s.forced = append(s.forced, name) })
@@ -221,15 +245,47 @@ func TestFormerVoterSkipsStabilizationWhileVotersAreMissing(t *testing.T) {
 	}
 }
 
-func TestLeaveBesideAStoppedServerKeepsTheVote(t *testing.T) {
-	looksAfter(t, 3, state.DefaultAutopilot(), func(w *world, s *servers, _ *Autopilot) {
-		stopped := serverMember(2, gossip.Alive)
-		stopped.Stopping = true
-		w.change(serverMember(1, gossip.Alive), stopped, serverMember(3, gossip.Left))
-		if got := s.took(); len(got) > 0 {
-			t.Errorf("got %v", got)
-		}
-	})
+// Each kind of removal waits while the quorum depends on the server, and takes place afterwards.
+func TestRemovalsWaitForTheQuorum(t *testing.T) {
+	const why = "the quorum depends on s4"
+	outdated := serverMember(4, gossip.Alive)
+	outdated.Tags = maps.Clone(outdated.Tags)
+	outdated.Tags["outdated"] = "yes"
+	for name, c := range map[string]struct {
+		member   []gossip.Member
+		pruned   []string
+		reported bool // whether the Autopilot report explains the wait
+	}{
+		"left":     {member: []gossip.Member{serverMember(4, gossip.Left)}, reported: true},
+		"pruned":   {pruned: []string{"s4"}, reported: true},
+		"failed":   {member: []gossip.Member{serverMember(4, gossip.Failed)}},
+		"outdated": {member: []gossip.Member{outdated}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			looksAfter(t, 4, state.DefaultAutopilot(), func(w *world, s *servers, p *Autopilot) {
+				s.set(func() {
+					s.needed, s.pruned = map[string]string{"s4": why}, c.pruned
+					delete(s.stats, "s4")
+				})
+				w.change(slices.Concat(w.members[:3], c.member)...)
+				time.Sleep(CleanupInterval + StatsInterval)
+				if got := s.took(); len(got) > 0 {
+					t.Errorf("while the server is needed, the changes are %q", got)
+				}
+				if n := strings.Count(w.logged(), why); n < 1 || n > 2 { // Autopilot's cleanup logs it too
+					t.Errorf("the log gives the reason %d times", n)
+				}
+				if reason := p.Report().Servers[3].Reason; strings.Contains(reason, why) != c.reported {
+					t.Errorf("the report says %q", reason)
+				}
+				s.set(func() { s.needed = nil })
+				time.Sleep(CleanupInterval + StatsInterval)
+				if got := s.took(); !slices.Contains(got, "remove s4") {
+					t.Errorf("once the server is not needed, the changes are %q", got)
+				}
+			})
+		})
+	}
 }
 
 func TestWipedVoterLosesItsVoteUntilItHasCaughtUp(t *testing.T) {
@@ -394,6 +450,7 @@ func TestVotersDoNotChangeDuringADispute(t *testing.T) {
 		d := newWorld(t).deps()
 		d.Raft, d.Autopilot, d.Initial = s, &Autopilot{}, state.DefaultAutopilot()
 		d.MayPropose = func(int) bool { return true }
+		d.MayRemove = s.mayRemove
 		d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: hashes["s1"]} }
 		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Sum, error) {
 			if hash, ok := hashes[id]; ok {

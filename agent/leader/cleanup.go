@@ -14,7 +14,7 @@ const minVoters = 3
 // cleanUp removes dead servers from the Raft configuration. It removes non-voters at once, but
 // voters only while enough other voters remain. Otherwise a voter that is merely restarting would
 // return without its vote, and the restart of the next voter would lose the quorum. Servers that
-// left gracefully are normally removed by reconcileServers.
+// left gracefully are normally removed by removeServers.
 func (d *Deps) cleanUp(ctx context.Context, report *Report, inDispute func() bool) {
 	voters := d.countVoters() // the report does not include this round's promotions
 	var dead []ServerHealth
@@ -64,6 +64,10 @@ func (d *Deps) leastVoters(report *Report) int {
 
 // remove takes a dead server out of the gossip pool and the Raft configuration.
 func (d *Deps) remove(ctx context.Context, s *ServerHealth) {
+	if err := d.mayRemove(ctx, s.ID); err != nil {
+		d.Logger.Warn("cannot remove a dead server", "server", s.Name, "id", s.ID, "error", err)
+		return
+	}
 	d.Logger.Info("removing a dead server", "server", s.Name, "id", s.ID)
 	if s.Name != "" && s.Status == gossip.Failed {
 		if err := d.ForceLeave(ctx, s.Name); err != nil {

@@ -41,7 +41,7 @@ func TestCleanupLimits(t *testing.T) {
 				}
 			}
 			d, polled := w.deps(), false
-			d.Raft = raft
+			d.Raft, d.MayRemove = raft, raft.mayRemove
 			d.cleanUp(t.Context(), report, func() bool { polled = true; return false })
 			if got := raft.took(); !slices.Equal(got, c.want) || polled != (c.want != nil) {
 				t.Errorf("%s: got %v, want %v; polled the state hashes: %t", c.name, got, c.want, polled)

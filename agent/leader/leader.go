@@ -126,7 +126,11 @@ type Deps struct {
 	// configuration, for example because it belongs to another cluster or does not report its
 	// cluster.
 	MayAdd func(ctx context.Context, id string) error
-	// Outdated returns an error if a server is too old for the log. It may be nil.
+	// MayRemove returns an error if the removal of a server from the Raft configuration would cost
+	// the quorum. If it is nil, the leader removes no server.
+	MayRemove func(ctx context.Context, id string) error
+	// Outdated returns an error if a running server's release cannot apply the Raft log, for
+	// example after a downgrade. If it is nil, no server counts as outdated.
 	Outdated func(id string) error
 	// Address returns the RPC address of the server with the ID.
 	Address func(id string) string

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"maps"
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
@@ -33,83 +33,99 @@ func (d *Deps) watchServers(ctx context.Context) {
 	if d.Raft == nil {
 		return
 	}
-	rejected := map[string]string{} // the last logged reason for each rejected server, by ID
+	// These maps have the last logged reason for each server that may not be added or removed yet.
+	rejected, waiting := map[string]string{}, map[string]string{}
 	d.onChange(ctx, "cannot reconcile the Raft configuration with the gossip members", func() (time.Duration, error) {
-		err := d.reconcileServers(ctx, rejected)
-		if len(rejected) > 0 {
+		err := errors.Join(d.addServers(ctx, rejected), d.removeServers(ctx, waiting))
+		if len(rejected)+len(waiting) > 0 {
 			return addRetryInterval, err
 		}
 		return ReconcileInterval, err
 	})
 }
 
-// reconcileServers adds each live server that belongs to this cluster to the Raft configuration, as
-// a non-voter. It removes the servers that have left or are too old for the log. Failed servers are
-// left to Autopilot.
-func (d *Deps) reconcileServers(ctx context.Context, rejected map[string]string) error {
-	inRaft := map[string]bool{}
+// addServers adds each live server that belongs to this cluster to the Raft configuration, as a
+// non-voter.
+func (d *Deps) addServers(ctx context.Context, rejected map[string]string) error {
+	inRaft := map[string]bool{d.Self().ID: true}
 	for _, s := range d.Raft.Servers() {
 		inRaft[s.ID] = true
 	}
 	var errs []error
-	living := map[string]bool{}
-	members := d.Pool.Members()
-	for _, m := range members {
-		if m.IsServer() && m.Status == gossip.Alive {
-			living[m.ID] = true
+	candidates := map[string]bool{}
+	for _, m := range d.Pool.Members() {
+		if !m.IsServer() || m.Status != gossip.Alive || inRaft[m.ID] {
+			continue
 		}
-	}
-	for _, m := range members {
-		switch {
-		case !m.IsServer() || m.ID == d.Self().ID:
-		case m.Status == gossip.Alive && !inRaft[m.ID]:
-			if !d.mayAdd(ctx, &m, rejected) {
-				continue
-			}
+		candidates[m.ID] = true
+		if d.mayAdd(ctx, &m, rejected) {
 			d.Logger.Info("adding a new server as a non-voter", "server", m.Name, "id", m.ID)
 			errs = append(errs, d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.AddNonvoter(ctx, m.ID) }))
-		case m.Status == gossip.Alive && d.Outdated != nil:
-			if err := d.Outdated(m.ID); err != nil && d.keepsQuorum(members, m.ID) {
-				d.Logger.Warn("removing a server that is too old for the Raft log", "server", m.Name, "id", m.ID, "reason", err, incident.NotAdded.Attr())
-				errs = append(errs, d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, m.ID) }))
+		}
+	}
+	maps.DeleteFunc(rejected, func(id, _ string) bool { return !candidates[id] })
+	return errors.Join(errs...)
+}
+
+// removeServers removes the servers that have left, were pruned or are too old for the log. Failed
+// servers are left to Autopilot. If a removal must wait, removeServers logs the reason once, and
+// again whenever the reason changes.
+func (d *Deps) removeServers(ctx context.Context, waiting map[string]string) error {
+	logged := maps.Clone(waiting)
+	clear(waiting)
+	members := d.serverMembers()
+	var errs []error
+	for _, s := range d.Raft.Servers() {
+		m := members[s.ID]
+		var outdated error
+		if m.Status == gossip.Alive && d.Outdated != nil {
+			outdated = d.Outdated(s.ID)
+		}
+		if s.ID == d.Self().ID || (outdated == nil && !d.hasLeft(s.ID, m.Status)) {
+			continue
+		}
+		if err := d.mayRemove(ctx, s.ID); err != nil {
+			waiting[s.ID] = err.Error()
+			if waiting[s.ID] != logged[s.ID] {
+				d.Logger.Warn("the removal of a server waits until the other voters have a quorum", "id", s.ID, "reason", err)
 			}
-		case m.Status == gossip.Left && inRaft[m.ID] && !living[m.ID] && d.keepsQuorum(members, m.ID):
-			d.Logger.Info("removing a server that left", "server", m.Name, "id", m.ID)
-			errs = append(errs, d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, m.ID) }))
+			continue
 		}
-	}
-	for id := range inRaft {
-		if d.Pruned != nil && d.Pruned(id) {
-			d.Logger.Info("removing a server that left", "id", id)
-			errs = append(errs, d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, id) }))
+		if outdated != nil {
+			d.Logger.Warn("removing a server that is too old for the Raft log", "server", m.Name, "id", s.ID, "reason", outdated, incident.NotAdded.Attr())
+		} else {
+			d.Logger.Info("removing a server that left", "server", m.Name, "id", s.ID)
 		}
-	}
-	for id := range rejected {
-		if !living[id] || inRaft[id] {
-			delete(rejected, id)
-		}
+		errs = append(errs, d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, s.ID) }))
 	}
 	return errors.Join(errs...)
 }
 
-// keepsQuorum reports whether the voters other than id have a quorum that has neither failed nor
-// announced a stop. The server id must not be removed otherwise. Its removal could not commit, but
-// Raft would still use the new configuration, so restarting that server would not restore the
-// quorum.
-func (d *Deps) keepsQuorum(members []gossip.Member, id string) bool {
-	voters, failed := 0, 0
-	for _, s := range d.Raft.Servers() {
-		if !s.Voter || s.ID == id {
-			continue
-		}
-		voters++
-		runs := func(m gossip.Member) bool { return m.ID == s.ID && m.Status == gossip.Alive && !m.Stopping }
-		isDown := func(m gossip.Member) bool { return m.ID == s.ID && (m.Status == gossip.Failed || m.Stopping) }
-		if slices.ContainsFunc(members, isDown) && !slices.ContainsFunc(members, runs) {
-			failed++
+// serverMembers returns the gossip member of each server, by node ID. If several members have the
+// same ID, for example after a rename, it prefers a live member, and then a member that has left.
+func (d *Deps) serverMembers() map[string]gossip.Member {
+	members := map[string]gossip.Member{}
+	for _, m := range d.Pool.Members() {
+		other, ok := members[m.ID]
+		preferred := m.Status == gossip.Alive || (m.Status == gossip.Left && other.Status != gossip.Alive)
+		if m.IsServer() && (!ok || preferred) {
+			members[m.ID] = m
 		}
 	}
-	return voters-failed > voters/2
+	return members
+}
+
+// hasLeft reports whether the server with the given ID and gossip status has left or was pruned.
+func (d *Deps) hasLeft(id string, status gossip.Status) bool {
+	return status == gossip.Left || (d.Pruned != nil && d.Pruned(id))
+}
+
+// mayRemove calls [Deps].MayRemove, if there is one.
+func (d *Deps) mayRemove(ctx context.Context, id string) error {
+	if d.MayRemove == nil {
+		return errors.New("the leader cannot check the quorum")
+	}
+	return d.MayRemove(ctx, id)
 }
 
 // mayAdd reports whether a server that has joined the pool may be added to the Raft configuration.

@@ -1,6 +1,10 @@
 package operator
 
-import "time"
+import (
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/removal"
+)
 
 const (
 	// leaderGrace is how long to wait for a response from a deposed leader. Leadership transfer is
@@ -8,7 +12,7 @@ const (
 	leaderGrace = 2 * time.Second
 	// SilentFor is how long a voter must be unresponsive to count as unreachable when another
 	// server is to be removed. It equals ten election timeouts.
-	SilentFor = 5 * time.Second
+	SilentFor = removal.SilentFor
 	// handOverLimit is the timeout for a leadership transfer.
 	handOverLimit = 2 * time.Second
 	// diskInterval is how often this server checks whether its disk is full.

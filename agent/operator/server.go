@@ -45,7 +45,11 @@ type Server struct {
 	// SaveDiverged saves a diverged state to a file by calling write, and returns the file's path.
 	// It overwrites the previous such file. It may be nil.
 	SaveDiverged func(write func(io.Writer) error) (path string, err error)
-	// Outdated returns an error if a server is too old for the log. It may be nil.
+	// MayRemove returns an error if the removal of a server from the Raft configuration would cost
+	// the quorum.
+	MayRemove func(ctx context.Context, id string) error
+	// Outdated returns an error if a running server's release cannot apply the Raft log, for
+	// example after a downgrade. If it is nil, no server counts as outdated.
 	Outdated func(id string) error
 	// Name is the node name, and Version is the Consul API version that the server implements.
 	Name, Version string
@@ -129,7 +133,7 @@ func (s *Server) removePeer(ctx context.Context, op operation) error {
 	}
 	for _, p := range s.Replica.Node.Peers() {
 		if p.ID == id {
-			if err := s.mayRemove(id); err != nil {
+			if err := s.MayRemove(ctx, id); err != nil {
 				return err
 			}
 			return replica.Error(s.Replica.Node.RemoveServer(ctx, id))
@@ -203,4 +207,12 @@ func (s *Server) autopilotState() api.AutopilotState {
 		out.Servers = append(out.Servers, shown)
 	}
 	return out
+}
+
+// name formats a server's name and ID for use in messages.
+func (s *Server) name(id string) string {
+	if m, ok := s.Members.Server(id); ok {
+		return fmt.Sprintf("%q (id %s)", m.Name, id)
+	}
+	return "with ID " + id
 }

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"fmt"
 	"net/http"
+	"sync"
 	"testing"
 	"time"
 
@@ -98,6 +99,28 @@ func TestForceLeaveRemovesAVoter(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Both followers leave at the same time. Each still votes while it waits for its removal, so the
+// leader can remove both, and continue alone.
+func TestTwoOfThreeServersLeaveAtOnce(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 3, 0)
+		leader := c.Leader()
+		var leaving sync.WaitGroup
+		for _, s := range c.Followers() {
+			leaving.Go(func() {
+				if status, body, err := s.Do(t.Context(), "PUT", "/v1/agent/leave", nil); err != nil || status != 200 {
+					t.Errorf("the leave of %s returned %d, %q, %v", s.Name, status, body, err)
+				}
+			})
+		}
+		leaving.Wait()
+		if voters, err := voterIDs(t, leader); len(voters) != 1 {
+			t.Errorf("the voters are %v, %v", voters, err)
+		}
+		leader.Put(t, "/v1/kv/after", "1")
+	})
 }
 
 // All three servers stop, and only two restart. They must serve writes although gossip knows

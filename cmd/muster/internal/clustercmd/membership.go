@@ -80,7 +80,8 @@ func forceLeaveCommand() *cli.Command {
 		MaxArgs:   1,
 		Details: `Removes the node with its services and checks from the catalog, and removes a server
 from the Raft configuration. A live member stays in the cluster; the command then prints
-a warning and exits with 0. Run "muster leave" on that member instead.`,
+a warning and exits with 0. Run "muster leave" on that member instead. The command also
+warns if a server's removal must wait, because the other voters have no quorum without it.`,
 		Examples: []cli.Example{
 			{Description: "Remove a permanently failed node", Line: "muster force-leave web-3"},
 			{Description: "Also remove it from the member list", Line: "muster force-leave -prune web-3"},
@@ -105,6 +106,10 @@ func (r *forceLeaveRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
+	var server string // the node ID, if the member is in the Raft configuration
+	if !r.options.WAN {
+		server = raftID(client, func(s *api.RaftServer) bool { return s.Node == args[0] })
+	}
 	if err := client.Agent().ForceLeaveOptions(args[0], r.options, nil); err != nil {
 		return fmt.Errorf("cannot mark %q as left: %w", args[0], err)
 	}
@@ -122,7 +127,11 @@ func (r *forceLeaveRunner) Run(streams cli.Streams, args []string) error {
 			fmt.Fprintf(streams.Err, `Warning: %q at %s is alive and remains a member. Stop it, or run "muster leave" on it.
 If it has just stopped, wait %s for failure detection and try again.
 `, m.Name, net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port))), delay)
+			return nil
 		}
+	}
+	if server != "" {
+		warnIfStillInRaft(streams.Err, client, args[0], server)
 	}
 	return nil
 }
