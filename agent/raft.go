@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/internal/recovery"
 	"github.com/muster-sd/muster/agent/internal/sharednode"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/replica"
@@ -83,7 +84,7 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 			dialer:   rpc.Dialer{ID: n.id, Cluster: g.cluster.ID, Resolve: g.members.Resolve, Net: p.network.Dial, TLS: n.certs.Outgoing},
 		},
 		Now:               p.network.now,
-		FirstCommand:      func() []byte { return afterRecovery(p, g) },
+		FirstCommand:      func() []byte { return afterRecovery(p, g, recovery.Dir(dir)) },
 		MayLead:           g.versions.Outdated,
 		Multiplier:        c.RaftMultiplier,
 		PreVoteDisabled:   c.RaftPreVoteDisabled,

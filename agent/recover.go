@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -102,7 +103,11 @@ func (r *preparation) exists() bool {
 // begin sets up the Raft directory so that this server recovers the cluster as its only voter when
 // Raft starts.
 func (r *preparation) begin() error {
-	if err := recovery.Dir(r.dir.Raft()).Forget(); err != nil || r.rank.Snapshot {
+	dir := recovery.Dir(r.dir.Raft())
+	if err := dir.Forget(); err != nil || r.rank.Snapshot {
+		return err
+	}
+	if err := dir.DiscardVoidUpgrade(r.rank.Term); err != nil {
 		return err
 	}
 	return files.Replace(r.path, ".*.tmp", fmt.Appendf(nil, "[{\"id\": %q}]\n", r.id), 0o644)
@@ -177,5 +182,12 @@ func seedRaft(path string, cfg consensus.Config) error {
 	}
 	cfg.Logger.Warn("recovering the cluster from a snapshot, with this server as its only voter and a new cluster ID",
 		"path", path, "index", meta.Index, "taken", meta.At, "from_datacenter", meta.Datacenter, "cluster", meta.Cluster)
-	return consensus.Seed(cfg, meta.Term, func(w io.Writer) error { return state.WriteSnapshot(w, view.RecoveringAt(consensus.SeedIndex, began)) })
+	err = consensus.Seed(cfg, meta.Term, func(w io.Writer) error { return state.WriteSnapshot(w, view.RecoveringAt(consensus.SeedIndex, began)) })
+	if err != nil {
+		return err
+	}
+	if meta.ShortNumbers {
+		return recovery.Dir(cfg.Dir).RecordUpgraded(meta.Term)
+	}
+	return recovery.Dir(cfg.Dir).DiscardVoidUpgrade(math.MaxUint64) // any record is about other data
 }

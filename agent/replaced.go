@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/recovery"
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/state"
 )
 
 // raftDir returns the Raft directory, or "" if this agent stores no Raft data.
@@ -106,6 +107,13 @@ func newRecoveryMonitor(p *process, n *identity, g *gossipLayer, s *raftLayer, i
 		HasLeader: func() bool {
 			_, known := s.node.Leader()
 			return known
+		},
+		UpgradedTerm: func() uint64 {
+			// The data of an unfinished recovery has not been written by this release yet.
+			if g.machine.View().Recovered() || !g.versions.MayPropose(state.ShortNumbersVersion) {
+				return 0
+			}
+			return s.node.Stats().Term
 		},
 		Voters: func() (ids []string) {
 			for _, peer := range s.node.Peers() {

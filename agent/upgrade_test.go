@@ -139,14 +139,14 @@ func testServerThatCannotReadTheLogIsNotAdded(t *testing.T) {
 	log := &agenttest.Buffer{}
 	c := agenttest.StartCluster(t, 1, 0, agenttest.Log(log))
 	leader, joiner := c.Leader(), c.AddServer("old")
-	if err := joiner.ReadsLog(state.ProtocolVersion - 1); err != nil {
+	if err := joiner.ReadsLog(state.BaseVersion - 1); err != nil {
 		t.Fatal(err)
 	}
 	c.Eventually("the leader refuses to add it again", func() error {
-		if strings.Contains(log.String(), fmt.Sprint("but the cluster's data requires format ", state.ProtocolVersion)) {
+		if strings.Contains(log.String(), fmt.Sprint("but the cluster's data requires format ", state.BaseVersion)) {
 			return nil
 		}
 		_, _, _ = leader.Do(t.Context(), http.MethodDelete, "/v1/operator/raft/peer?id="+joiner.NodeID(), nil)
-		return errors.Join(errors.New("it has not"), joiner.ReadsLog(state.ProtocolVersion-1), joiner.ReadsLog(state.ProtocolVersion-2))
+		return errors.Join(errors.New("it has not"), joiner.ReadsLog(state.BaseVersion-1), joiner.ReadsLog(state.BaseVersion-2))
 	})
 }

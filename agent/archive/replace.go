@@ -27,6 +27,7 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 	restore := &state.Restore{Upload: newUploadID(), Etcd: a.ServesEtcd, ZooKeeper: a.ServesZooKeeper, KeepRegistrations: keep}
 	restore.RecordLineage = a.Replica.Machine.View().Protocol() >= state.LineageVersion
 	restore.KeepJoining = keep && a.supported(state.LineageVersion)
+	restore.ShortNumbers = meta.ShortNumbers && view.HasShortNumbers() && a.Replica.Machine.View().HasShortNumbers()
 	parts := bufio.NewWriterSize(partWriter{ctx, a.Replica, restore}, partBytes)
 	err := state.WriteUpload(parts, view)
 	if err == nil {
@@ -44,6 +45,10 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 		debug.FreeOSMemory() // the state machine loads a second copy, so free view first
 	}
 	err = a.Replica.ApplyOwn(ctx, mvcc.WriteOptions{}, restore)
+	if mvcc.CodeOf(err) == mvcc.NotUpgraded && restore.ShortNumbers { // a server has been rolled back
+		restore.ShortNumbers = false
+		err = a.Replica.ApplyOwn(ctx, mvcc.WriteOptions{}, restore)
+	}
 	// Loading a large state can take longer than the write timeout, so check whether the restore
 	// has succeeded anyway.
 	if mvcc.CodeOf(err) == mvcc.Timeout && a.Replica.Node.WaitCommitted(ctx) == nil && a.Replica.Machine.View().Restored(restore.Upload) {

@@ -129,6 +129,7 @@ func (a *Archiver) meta() state.ArchiveMeta {
 	node := a.Replica.Node
 	m := state.ArchiveMeta{
 		Term: node.Stats().LastLogTerm, Muster: a.Version, Datacenter: a.Servers.Datacenter, ConfigurationIndex: node.PeersIndex(),
+		ShortNumbers: a.supported(state.ShortNumbersVersion),
 	}
 	for _, p := range node.Peers() {
 		suffrage := 0

@@ -7,14 +7,14 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// recordProtocol stores this release's protocol version in the state as soon as all servers are
-// known to support it. After that, all commands of this version are accepted even while some server
-// is absent and its version is unknown.
+// recordProtocol stores [state.BaseVersion] in the state as soon as all servers are known to
+// support it. After that, all commands of that version are accepted even while some server is
+// absent and its version is unknown.
 func (d *Deps) recordProtocol(ctx context.Context) error {
-	if d.MayPropose == nil || d.View().Protocol() >= state.ProtocolVersion || !d.MayPropose(state.ProtocolVersion) {
+	if d.MayPropose == nil || d.View().Protocol() >= state.BaseVersion || !d.MayPropose(state.BaseVersion) {
 		return nil
 	}
-	err := d.Apply(ctx, &state.RecordProtocol{Version: state.ProtocolVersion})
+	err := d.Apply(ctx, &state.RecordProtocol{Version: state.BaseVersion})
 	if mvcc.CodeOf(err) == mvcc.NotUpgraded { // an absent server may be older
 		return nil
 	}

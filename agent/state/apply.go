@@ -133,7 +133,11 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 		defer m.Measure(cmd, time.Now())
 	}
 	spec := schema.commands.byKind[e.Kind]
-	if version := int64(spec.need.Version); version > m.logVersion.Load() {
+	version := int64(spec.need.Version)
+	if needsProtocol13(l.Data) {
+		version = protocol13
+	}
+	if version > m.logVersion.Load() {
 		m.logVersion.Store(version)
 	}
 	shared := l.Index <= m.shareThrough && spec.sharesTxn

@@ -51,6 +51,9 @@ type ArchiveMeta struct {
 	StateHash string
 	// At is the leader's time of the last command in the snapshot.
 	At time.Time
+	// ShortNumbers is true if all servers supported [ShortNumbersVersion] when the snapshot was
+	// saved. A restore of the snapshot may then set [Restore.ShortNumbers].
+	ShortNumbers bool `json:",omitempty"`
 }
 
 // ArchiveServers is the Raft configuration in a snapshot file's metadata.
@@ -79,9 +82,9 @@ const archiveVersion = 1
 // WriteArchive writes a snapshot file: a gzipped tar of meta.json, state.bin and SHA256SUMS. The
 // output is deterministic.
 //
-// The caller sets Index, Term, Configuration, ConfigurationIndex, Muster and Datacenter in meta. If
-// Index is zero, v.Index is used. WriteArchive fills in the other fields, and returns the completed
-// metadata.
+// The caller sets Index, Term, Configuration, ConfigurationIndex, Muster, Datacenter and
+// ShortNumbers in meta. If Index is zero, v.Index is used. WriteArchive fills in the other fields,
+// and returns the completed metadata.
 func WriteArchive(w io.Writer, v *View, meta ArchiveMeta) (ArchiveMeta, error) {
 	if meta.Index == 0 {
 		meta.Index = v.Index

@@ -23,6 +23,9 @@ var restoreTable = table[restoreRows, restoreTxn]{
 
 func (tx *Txn) restore() restoreTxn { return tx.open(restoreTable).(restoreTxn) }
 
+// kindRestore is the kind of the command [Restore].
+const kindRestore = 7
+
 // restoreDomain holds the commands that replace the state, or reset its index or time. [Restore],
 // [RaiseIndex] and [ResetTime] start a new epoch, so the machine applies them through
 // [View.nextEpoch], and their apply functions are never used.
@@ -56,7 +59,7 @@ var restoreDomain = domain{
 			}),
 		},
 		command[Restore]{
-			kind: 7, since: RestoreVersion, apply: notLogged[Restore],
+			kind: kindRestore, since: RestoreVersion, apply: notLogged[Restore],
 			fieldsSince: func(c *Restore) int {
 				return restoreVersion(c.NewGeneration || c.KeepRegistrations, c.RecordLineage || c.KeepJoining)
 			},
@@ -128,6 +131,13 @@ type Restore struct {
 	// serving an instance from their caches as soon as the catalog lists it, so the restore must
 	// not remove it again.
 	KeepJoining bool `codec:"KeepJoining,omitempty"`
+	// ShortNumbers continues the index and the etcd revision with at most 14 digits instead of 16.
+	// Lua writes numbers with only 14 digits, so its clients cannot repeat a longer one.
+	//
+	// Short numbers are lower than long ones. The proposer must therefore set this field only if
+	// the restored data was last written by servers that all support [ShortNumbersVersion]. An
+	// older release may already have restored the same data, and given long numbers to clients.
+	ShortNumbers bool `codec:"ShortNumbers,omitempty"`
 }
 
 // RaiseIndex is the command that raises the index of the state, and therefore of every response, to

@@ -4,7 +4,12 @@ import "fmt"
 
 // ProtocolVersion is the newest protocol version that this release supports. It increases with each
 // release that adds a command, or adds a field that changes a command's effect.
-const ProtocolVersion = 12
+const ProtocolVersion = 13
+
+// BaseVersion is the protocol version that the leader records as soon as all servers support it,
+// and that a recovery records. A newer version is recorded only by the first log entry that needs
+// it, so a cluster without such an entry can still return to the previous release.
+const BaseVersion = 12
 
 // ReleasedVersion is the protocol version that every release supports. Commands up to it
 // need no version check.
@@ -72,6 +77,9 @@ const (
 
 	// forkVersion introduced recoveries that change the cluster ID.
 	forkVersion = 12
+
+	// ShortNumbersVersion introduced [Restore.ShortNumbers].
+	ShortNumbersVersion = 13
 )
 
 // Need is the minimum protocol version of a kind of command or row.
@@ -102,6 +110,9 @@ func (n Needs) Of(entry []byte) (int, error) {
 	if len(entry) == 0 {
 		return 0, fmt.Errorf("the log entry is empty")
 	}
+	if needsProtocol13(entry) {
+		return protocol13, nil
+	}
 	need := n[entry[0]]
 	if spec := schema.commands.byKind[entry[0]]; n == nil && spec != nil {
 		need = spec.need
@@ -119,6 +130,11 @@ func (n Needs) Of(entry []byte) (int, error) {
 // IgnoresAbsentServers reports whether a log entry may be proposed while the protocol version of an
 // absent server is unknown.
 func IgnoresAbsentServers(entry []byte) bool {
+	// The alternative to short numbers are long ones, which a later restore of the same snapshot
+	// would fall below. An absent server that is too old merely stops at this entry.
+	if needsProtocol13(entry) && entry[0] == kindRestore {
+		return true
+	}
 	return len(entry) > 0 && schema.commands.byKind[entry[0]] != nil && schema.commands.byKind[entry[0]].ignoresAbsent
 }
 

@@ -68,7 +68,7 @@ func (tx *Txn) fork(b basis, now time.Time) {
 		b.Predecessor, b.Forked = hex.EncodeToString(old[:]), tx.index
 	}
 	id := tx.successorID(b.Predecessor, now)
-	tx.recordProtocol(ProtocolVersion)
+	tx.recordProtocol(BaseVersion)
 	tx.restore().basis.Set("", &b)
 	tx.Facts().Set(factCluster, &Fact{Name: factCluster, Value: id[:]})
 	tx.Facts().Set(factRecovered, &Fact{Name: factRecovered, Value: []byte{1}})

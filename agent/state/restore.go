@@ -10,29 +10,6 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-const (
-	// maxDateNumber is the highest Unix time in microseconds that [NextNumber] returns, a date in
-	// the year 2219. It leaves a margin below 2^53, above which JSON clients that use doubles lose
-	// precision.
-	maxDateNumber = 1<<53 - 1<<50
-	// numberGap is the amount that [NextNumber] adds if the clock does not provide a higher number.
-	numberGap = 1 << 32
-)
-
-// NextNumber returns the index, etcd revision or ZooKeeper zxid at which counting continues after a
-// restore or recovery. last is the highest known value, and at is the current time in Unix
-// milliseconds.
-//
-// Clients may have seen higher values than last, from writes that have since been lost. NextNumber
-// therefore returns the Unix time in microseconds, which grows faster than any of these counters.
-// If that time is unusable or not above last, it adds numberGap to last instead.
-func NextNumber(last uint64, at int64) uint64 {
-	if at > 0 && at <= maxDateNumber/1000 && uint64(at)*1000 > last {
-		return uint64(at) * 1000
-	}
-	return last + numberGap
-}
-
 // nextEpoch applies a command that starts a new epoch, which means that its view does not continue
 // the history: [Restore], [RaiseIndex] or [ResetTime]. It returns nil for any other command. As
 // with every apply function, its effect must never change once released.
@@ -78,7 +55,13 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 		}
 	}
 	b := v.basis()
-	index := NextNumber(max(logIndex+b.Offset, source.Index), at)
+	// Zxids always get long numbers. No Lua client reads them, and an imported zxid can already be
+	// higher than any short number.
+	next := NextNumber
+	if c.ShortNumbers && v.HasShortNumbers() && source.HasShortNumbers() {
+		next = nextShortNumber
+	}
+	index := next(max(logIndex+b.Offset, source.Index), at)
 	b.Offset, b.Upload = index-logIndex, c.Upload
 	if c.NewGeneration {
 		b.Recovery, b.Survived = index, v.Index
@@ -99,13 +82,16 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	tx.restore().basis.Set("", &b)
 	tx.Facts().Delete(factRecovered)
 	tx.recordProtocol(v.Protocol())
+	if c.ShortNumbers {
+		tx.recordProtocol(ShortNumbersVersion)
+	}
 	tx.keepCA(v)
 	tx.inheritDelays(v)
 	if c.KeepRegistrations {
 		tx.keepRegistrations(v, source.Cluster(), c.KeepJoining)
 	}
 	if c.Etcd || v.Etcd.InUse() || source.Etcd.InUse() {
-		tx.Etcd().ContinueAt(int64(NextNumber(uint64(max(v.Etcd.Revision(), source.Etcd.Revision())), at)))
+		tx.Etcd().ContinueAt(int64(next(uint64(max(v.Etcd.Revision(), source.Etcd.Revision())), at)))
 	}
 	if c.ZooKeeper || v.Znodes.InUse() || source.Znodes.InUse() {
 		tx.Znodes().ContinueAt(int64(NextNumber(uint64(max(v.Znodes.Zxid(), source.Znodes.Zxid())), at)))

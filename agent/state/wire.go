@@ -18,17 +18,30 @@ import (
 // command may skip it.
 const kindMaySkip byte = 0x80
 
-// Format numbers of a log entry or an RPC message. The body is plain msgpack in both formats.
+// Format numbers of a log entry or an RPC message. The body is plain msgpack in all formats.
 const (
 	formatPlain byte = 1
 	// formatExpect marks a command that defines a check with the fields of [expectVersion]. A
 	// server that was rolled back to an earlier release stops at this unknown format. Otherwise it
 	// would ignore the unknown fields, and run the check without them.
 	formatExpect byte = 2
+	// formatProtocol13 marks a command that has a field of protocol 13. An earlier release stops at
+	// this format, instead of ignoring the field. The first such entry that takes effect records
+	// protocol 13 in the state.
+	formatProtocol13 byte = 3
 )
+
+// protocol13 is the protocol version that an entry in [formatProtocol13] requires.
+const protocol13 = 13
+
+// needsProtocol13 reports whether a log entry is in [formatProtocol13], without decoding the entry.
+func needsProtocol13(entry []byte) bool { return len(entry) > 1 && entry[1] == formatProtocol13 }
 
 // formatOf returns the format of a command's log entry.
 func formatOf(cmd any) byte {
+	if c, ok := cmd.(*Restore); ok && c.ShortNumbers {
+		return formatProtocol13
+	}
 	if move, ok := cmd.(*shared.Move); ok {
 		cmd = &move.Register
 	}
@@ -301,8 +314,8 @@ func checkHeader(b []byte, known bool) error {
 		}
 		return fmt.Errorf("a command of kind %d needs a newer Muster: this release supports protocol version %d", kind, ProtocolVersion)
 	}
-	if form != formatPlain && form != formatExpect {
-		return fmt.Errorf("a command in format %d needs a newer Muster: this release supports format %d", form, formatExpect)
+	if form < formatPlain || form > formatProtocol13 {
+		return fmt.Errorf("a command in format %d needs a newer Muster: this release supports format %d", form, formatProtocol13)
 	}
 	return nil
 }

@@ -28,6 +28,8 @@ const (
 	movesFile = "moves.json"
 	// forksFile holds the last log index that the data had when it left each earlier address.
 	forksFile = "forks.json"
+	// upgradedFile holds an [upgraded].
+	upgradedFile = "upgraded.json"
 	// copyFile holds a [CopyError]. Release 0.9 renamed the peers file to refusedFile instead.
 	copyFile    = "copy.json"
 	refusedFile = "peers.json.refused"
@@ -88,8 +90,8 @@ func (d Dir) storeOutages(list Outages, led time.Time) error {
 	return d.recordLeader(led)
 }
 
-// Forget removes all files of this package from the directory. A server calls it before it begins a
-// recovery, because the files describe the cluster that the recovery replaces.
+// Forget removes the files that describe the server's cluster. A server calls it before it begins a
+// recovery, which replaces that cluster.
 func (d Dir) Forget() error {
 	for _, name := range []string{outagesFile, replacedFile, copyFile, refusedFile, movesFile, forksFile, addressFile} {
 		if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -39,6 +39,9 @@ type Monitor struct {
 	// voters in its Raft configuration.
 	HasLeader func() bool
 	Voters    func() []string
+	// UpgradedTerm returns the current Raft term if all live servers support short numbers, and zero
+	// otherwise; see [Dir.RecordUpgraded]. It may be nil.
+	UpgradedTerm func() uint64
 	// Status requests the status of a server of this cluster. StatusOf does the same for a server
 	// of another cluster.
 	Status   StatusFunc
@@ -138,6 +141,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	recording.Go(func() { m.observe(ctx) })
 	recording.Go(func() { m.record(ctx) })
 	recording.Go(func() { m.recordAddress(ctx) })
+	recording.Go(func() { m.recordUpgrade(ctx) })
 	var asked time.Time // when checkTwins was last called
 	for known := map[string]relativeTimes{}; backoff.Sleep(ctx, tick); {
 		if time.Since(asked) >= recheckInterval && m.Pool.SharesID() {

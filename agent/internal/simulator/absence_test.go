@@ -76,7 +76,7 @@ func (h *history) changeServers(r *rand.Rand) {
 		}
 	}
 	h.await("the protocol version is recorded", convergeTime, func() error {
-		if got := h.reference.current().Protocol(); got != state.ProtocolVersion {
+		if got := h.reference.current().Protocol(); got < state.BaseVersion {
 			return fmt.Errorf("it is %d", got)
 		}
 		return nil

@@ -282,7 +282,7 @@ func (h *history) simulate() {
 	}
 	h.checkService()
 	h.changeServers(random)
-	if !h.with[withFastTimers] && h.reference.current().Protocol() == state.ProtocolVersion {
+	if !h.with[withFastTimers] && h.reference.current().Protocol() >= state.BaseVersion {
 		switch random.IntN(3) {
 		case 0:
 			h.checkElection()
@@ -290,7 +290,7 @@ func (h *history) simulate() {
 			h.overtakeWrites(random)
 		}
 	}
-	if h.reference.current().Protocol() == state.ProtocolVersion {
+	if h.reference.current().Protocol() >= state.BaseVersion {
 		h.abandonWrites(random)
 	}
 	h.reference.checkReplay()

@@ -135,6 +135,9 @@ func TestUpgrade(t *testing.T) {
 					u.finish(t)
 				})
 			}
+			if from == all[len(all)-1] {
+				repeatUpgrade(t, "second restore", busy, func(t *testing.T, _ uint64) { restoreAcrossUpgrade(t, released) })
+			}
 			if from.protocol9 {
 				repeatUpgrade(t, "shared node", busy, func(t *testing.T, _ uint64) { upgradeSharedNode(t, released) })
 			}

@@ -1,0 +1,127 @@
+package agent_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/state"
+)
+
+// expectDigits writes a key, and checks the length of its index.
+func expectDigits(t *testing.T, a *agenttest.Agent, when string, want int) {
+	t.Helper()
+	integration.AwaitResponse(t, a, "PUT /v1/kv/probe", http.StatusOK, "true")
+	var entries []struct{ ModifyIndex uint64 }
+	if err := a.GetJSON(t.Context(), "/v1/kv/probe", &entries); err != nil {
+		t.Fatal(err)
+	}
+	if index := entries[0].ModifyIndex; len(fmt.Sprint(index)) != want {
+		t.Errorf("%s, the index is %d, want %d digits", when, index, want)
+	}
+}
+
+// advertise makes a server claim a protocol version, and waits until the others have noticed.
+func advertise(t *testing.T, server *agenttest.Agent, version int) {
+	t.Helper()
+	if err := server.ReadsLog(version); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(10 * time.Second)
+}
+
+func save(t *testing.T, a *agenttest.Agent) string {
+	t.Helper()
+	return integration.AwaitResponse(t, a, "GET /v1/snapshot", http.StatusOK, "")
+}
+
+// A snapshot from a partly upgraded cluster gets long numbers if it is restored there. It must also
+// get them in new servers, or their numbers would be lower.
+func TestNumbersAfterARestore(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 3, 0)
+		upgraded := save(t, c.Leader())
+		advertise(t, c.Followers()[0], state.BaseVersion)
+		mixed := save(t, c.Leader())
+		c.Leader().Put(t, "/v1/snapshot", upgraded)
+		expectDigits(t, c.Leader(), "beside a server that was rolled back", 16)
+		advertise(t, c.Followers()[0], state.ProtocolVersion)
+		c.Leader().Put(t, "/v1/snapshot", upgraded)
+		expectDigits(t, c.Leader(), "in a cluster that has had long numbers", 16)
+		advertise(t, c.Followers()[0], state.BaseVersion)
+		var config struct{ Servers []struct{ Node string } }
+		if err := c.Leader().GetJSON(t.Context(), "/v1/operator/raft/configuration", &config); len(config.Servers) != 3 {
+			t.Errorf("no entry needed the new protocol, but after a rollback the servers are %v, %v", config.Servers, err)
+		}
+
+		for backup, digits := range map[string]int{upgraded: 13, mixed: 16} {
+			restored := agenttest.Start(t, agenttest.Name(fmt.Sprint("restored-", digits)))
+			restored.Put(t, "/v1/snapshot", backup)
+			expectDigits(t, restored, "after a restore into a new server", digits)
+
+			dir := t.TempDir()
+			if err := os.WriteFile(filepath.Join(dir, datadir.RecoveryFile), []byte(backup), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			recovered := agenttest.Start(t, agenttest.Name(fmt.Sprint("recovered-", digits)), agenttest.OnDisk(dir))
+			expectDigits(t, recovered, "after a recovery from the snapshot", digits)
+		}
+	})
+}
+
+// Gossip does not know the release of a server that has been down since the others started. Long
+// numbers would not be safe, because the snapshot gets short ones elsewhere.
+func TestRestoreWithAnAbsentServerHasShortNumbers(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 3, 0)
+		backup := save(t, c.Leader())
+		for _, s := range c.Servers {
+			if err := s.Stop(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Servers[0].Rerun()
+		c.Servers[1].Rerun()
+		c.Leader().Put(t, "/v1/snapshot", backup)
+		expectDigits(t, c.Leader(), "after the restore", 13)
+	})
+}
+
+func TestNumbersAfterARecoveryFromAServer(t *testing.T) {
+	for name, c := range map[string]struct{ version, digits int }{
+		"all servers were upgraded": {state.ProtocolVersion, 13},
+		"a server was rolled back":  {state.BaseVersion, 16},
+	} {
+		t.Run(name, func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				dirs := map[string]string{}
+				cluster := agenttest.StartCluster(t, 3, 0, agenttest.Each(func(name string) []agenttest.Option {
+					dirs[name] = t.TempDir()
+					return []agenttest.Option{agenttest.OnDisk(dirs[name])}
+				}))
+				survivor, other := cluster.Followers()[0], cluster.Followers()[1]
+				advertise(t, other, c.version)
+				integration.AwaitResponse(t, cluster.Leader(), "POST /v1/operator/raft/transfer-leader?id="+survivor.NodeID(), http.StatusOK, "")
+				time.Sleep(10 * time.Second)
+				peers := fmt.Appendf(nil, `[{"id": %q}]`, survivor.NodeID())
+				for _, s := range append(cluster.Followers(), survivor) {
+					if err := s.Stop(); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if err := os.WriteFile(filepath.Join(dirs[survivor.Name], "raft", consensus.PeersFile), peers, 0o600); err != nil {
+					t.Fatal(err)
+				}
+				survivor.Rerun()
+				expectDigits(t, survivor, "after the recovery", c.digits)
+			})
+		})
+	}
+}
