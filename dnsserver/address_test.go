@@ -64,7 +64,7 @@ func TestAnswerByAddress(t *testing.T) {
 		{ask: "dual.service.consul", qtype: "AAAA", answer: []string{"dual.service.consul. 0 IN AAAA 2001:db8::a6"}},
 		{ask: "dual.service.consul", qtype: "ANY", answer: []string{"dual.service.consul. 0 IN AAAA 2001:db8::a6"}},
 		{ask: "dual.service.consul", qtype: "SRV", answer: []string{"dual.service.consul. 0 IN SRV 1 1 10 a6.node.dc1.consul."},
-			additional: []string{"a6.node.dc1.consul. 0 IN AAAA 2001:db8::a6"}},
+			additional: []string{"a6.node.dc1.consul. 0 IN A 10.25.0.6", "a6.node.dc1.consul. 0 IN AAAA 2001:db8::a6"}},
 		{ask: "dual2.service.consul", qtype: "A", answer: []string{"dual2.service.consul. 0 IN A 10.25.0.77"}},
 		{ask: "dual2.service.consul", qtype: "AAAA", answer: []string{"dual2.service.consul. 0 IN AAAA 2001:db8::77"}},
 		{ask: "self.service.consul", qtype: "A", answer: []string{"self.service.consul. 0 IN A 10.25.0.8"}},
@@ -111,7 +111,7 @@ func TestChoosePlace(t *testing.T) {
 		{plain: "10.0.0.1", a: "10.0.0.1", aaaa: none, srv: "10.0.0.1"},
 		{plain: "2001:db8::1", a: none, aaaa: "2001:db8::1", srv: "2001:db8::1"},
 		{plain: "10.0.0.1", v6: "2001:db8::6", a: "10.0.0.1", aaaa: "2001:db8::6", srv: "2001:db8::6"},
-		{plain: "2001:db8::1", v4: "10.0.0.4", a: "10.0.0.4", aaaa: "2001:db8::1", srv: "10.0.0.4"},
+		{plain: "2001:db8::1", v4: "10.0.0.4", a: "10.0.0.4", aaaa: "2001:db8::1", srv: "2001:db8::1"},
 		{plain: "10.0.0.1", v4: "10.0.0.4", v6: "2001:db8::6", a: "10.0.0.4", aaaa: "2001:db8::6", srv: "2001:db8::6"},
 		{plain: "h.example", v4: "10.0.0.4", a: "10.0.0.4", aaaa: none, srv: "10.0.0.4"},
 		{plain: "h.example", v6: "2001:db8::6", a: none, aaaa: "2001:db8::6", srv: "2001:db8::6"},
@@ -123,7 +123,8 @@ func TestChoosePlace(t *testing.T) {
 		{a: none, aaaa: none, srv: none},
 	} {
 		for qtype, want := range map[uint16]string{dns.TypeA: c.a, dns.TypeAAAA: c.aaaa, dns.TypeSRV: c.srv, dns.TypeANY: c.srv} {
-			p := chooseAddress(c.plain, c.v4, c.v6, qtype)
+			tagged := map[string]catalog.ServiceAddress{tagIPv4: {Address: c.v4}, tagIPv6: {Address: c.v6}}
+			p := chooseAddress((&catalog.Service{Address: c.plain, TaggedAddresses: tagged}).Published(new(catalog.Node)), qtype)
 			got := p.host
 			if p.ip.IsValid() {
 				got = p.ip.String()

@@ -20,7 +20,7 @@ func TestWANAddressOfAnInstance(t *testing.T) {
 		s := &catalog.Service{Address: lan, TaggedAddresses: map[string]catalog.ServiceAddress{
 			tagIPv4: {Address: lan}, tagWAN: {Address: c.wan}, tagWANIPv4: {Address: c.wanIPv4},
 		}}
-		if got := serviceAddress(wanService(s), dns.TypeA).ip.String(); got != c.want {
+		if got := chooseAddress(wanService(s).Published(new(catalog.Node)), dns.TypeA).ip.String(); got != c.want {
 			t.Errorf("wan %q, wan_ipv4 %q: got %s, want %s", c.wan, c.wanIPv4, got, c.want)
 		}
 	}

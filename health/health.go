@@ -142,14 +142,23 @@ type Entry struct {
 	Labels *WeightLabels `codec:"Labels,omitempty"`
 }
 
-// Addresses returns the instance's address and its tagged LAN addresses for IPv4 and IPv6. If it has none of
-// them, it returns those of its node.
+// Published returns the addresses under which discovery publishes the instance.
+func (e *Entry) Published() catalog.Published { return e.Service.Published(e.Node) }
+
+// Addresses returns the instance's main address, its IPv4 address and its IPv6 address. Each is
+// empty if the instance has none.
+//
+// Deprecated: Use [Entry.Published].
 func (e *Entry) Addresses() [3]string {
-	s := e.Service
-	if own := [...]string{s.Address, s.TaggedAddresses["lan_ipv4"].Address, s.TaggedAddresses["lan_ipv6"].Address}; own != [3]string{} {
-		return own
+	p := e.Published()
+	all := [3]string{p.Main}
+	if p.IPv4.IsValid() {
+		all[1] = p.IPv4.String()
 	}
-	return [...]string{e.Node.Address, e.Node.TaggedAddresses["lan_ipv4"], e.Node.TaggedAddresses["lan_ipv6"]}
+	if p.IPv6.IsValid() {
+		all[2] = p.IPv6.String()
+	}
+	return all
 }
 
 // Worst returns the worst status of the entry's checks. It ignores unknown statuses, so the

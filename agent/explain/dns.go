@@ -48,6 +48,9 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	if err = cmp.Or(seen.callerErr, err); err != nil {
 		return nil, seen.meta, err
 	}
+	if out.Text == "" && x.WithholdsStandbys() {
+		out.Text = fmt.Sprintf("no active instance has an address for %s records, and standbys get no traffic while an active instance is available", out.Type)
+	}
 	if out.Text == "" && len(out.Answers) == 0 {
 		out.Text = emptyReply(out)
 	}
@@ -95,9 +98,9 @@ func emptyReply(r *api.DNSReasons) string {
 // dnsInstances adds each instance of the queried service to out, with the reason why the DNS answer
 // includes or omits it.
 func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dnsserver.Explanation, seen *intersectedLookup, o mvcc.ReadOptions) error {
-	var found map[instance]bool // instances that match the queried name
-	without := ""               // the reason to show for instances not in found
-	weights, standby := map[instance]int{}, map[instance]string{}
+	var entries []health.Entry // the instances that match the queried name
+	without := ""              // the reason to show for the other instances
+	caller := health.Caller{Zone: e.Zone, OnlyPassing: e.OnlyPassing()}
 	switch {
 	case x.Query != "":
 		query, _ := seen.first.(*prepared.Found)
@@ -112,29 +115,16 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 			seen.options.Datacenter = query.Datacenter
 			out.Text = fmt.Sprintf("the prepared query failed over to datacenter %q", query.Datacenter)
 		}
-		out.Service, found, without = query.Service, setOf(query.Entries), "it does not match the prepared query"
-		for e, share := range health.Distribute(query.Entries, query.Caller()).ByEntry() {
-			weights[nameOf(e)] = share.Weight
-		}
+		out.Service, without = query.Service, "it does not match the prepared query"
+		entries, caller = query.Entries, query.Caller()
 	case x.Service != "":
-		entries, _ := seen.first.([]health.Entry)
-		found, without = setOf(entries), fmt.Sprintf("it lacks the tag %q", x.Tag)
-		split := x.Candidates(entries)
-		for _, c := range split.Preferred {
-			weights[nameOf(c.Entry)] = c.Weight
-		}
-		// The key is the instance's node and ID instead of a pointer, because the candidates can be
-		// copies of the entries.
-		shares := map[instance]health.Share{}
-		for entry, share := range health.Distribute(entries, health.Caller{Zone: e.Zone, OnlyPassing: e.OnlyPassing()}).ByEntry() {
-			shares[nameOf(entry)] = share
-		}
-		for _, c := range split.Standby {
-			standby[nameOf(c.Entry)] = cmp.Or(standbyText(shares[nameOf(c.Entry)]), "other instances with this kind of address come first")
-		}
+		entries, _ = seen.first.([]health.Entry)
+		without = fmt.Sprintf("it lacks the tag %q", x.Tag)
 	default:
 		return nil
 	}
+	found := setOf(entries)
+	weights, standby := splitAsDNS(x, entries, caller)
 	o.Datacenter = seen.options.Datacenter
 	// Use the DNS server's consistency mode, so that the explanation works without a leader
 	// whenever DNS does.
@@ -184,6 +174,26 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		}
 	}
 	return nil
+}
+
+// splitAsDNS returns the weight of each instance that DNS selects its answers from, and for each
+// other available instance the reason why it is a standby.
+func splitAsDNS(x *dnsserver.Explanation, entries []health.Entry, caller health.Caller) (weights map[instance]int, standby map[instance]string) {
+	weights, standby = map[instance]int{}, map[instance]string{}
+	split := x.Candidates(entries)
+	for _, c := range split.Preferred {
+		weights[nameOf(c.Entry)] = c.Weight
+	}
+	// The key is the instance's node and ID instead of a pointer, because the candidates can be
+	// copies of the entries.
+	shares := map[instance]health.Share{}
+	for entry, share := range health.Distribute(entries, caller).ByEntry() {
+		shares[nameOf(entry)] = share
+	}
+	for _, c := range split.Standby {
+		standby[nameOf(c.Entry)] = cmp.Or(standbyText(shares[nameOf(c.Entry)]), "other instances with this kind of address come first")
+	}
+	return weights, standby
 }
 
 // checksText describes the status of each of the entry's checks whose ID is in failing.

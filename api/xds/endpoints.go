@@ -25,19 +25,14 @@ func Omits(e *health.Entry) string {
 	return reason
 }
 
-// addressOf returns the IP address and port of an instance, or the reason why it has none. If the
-// instance's address is a host name, its tagged LAN address is used instead, as in DNS.
+// addressOf returns the main IP address and the port of an instance, or the reason why it has none.
 func addressOf(e *health.Entry) (netip.AddrPort, string) {
-	s, addresses := e.Service, e.Addresses()
-	if s.Port < 1 || s.Port > math.MaxUint16 {
+	switch port, p := e.Service.Port, e.Published(); {
+	case port < 1 || port > math.MaxUint16:
 		return netip.AddrPort{}, "it has no port"
-	}
-	for _, text := range addresses {
-		if ip, err := netip.ParseAddr(text); err == nil {
-			return netip.AddrPortFrom(ip.Unmap().WithZone(""), uint16(s.Port)), ""
-		}
-	}
-	if addresses[0] == "" {
+	case p.MainIP.IsValid():
+		return netip.AddrPortFrom(p.MainIP, uint16(port)), ""
+	case p.Main == "":
 		return netip.AddrPort{}, "it has no address"
 	}
 	return netip.AddrPort{}, "its address is a host name"

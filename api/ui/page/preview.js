@@ -22,7 +22,7 @@ export function Effect({ of: { Before, After, Notes, Warnings } }) {
   const changed = Before.Instances.map((before, i) => [before, After.Instances[i]])
     .filter(([before, after]) => shareText(before) !== shareText(after)).sort((a, b) => distance(b) - distance(a));
   return html`<div class="effect">
-    ${Warnings.map((text) => html`<p class="problem">${text}</p>`)}
+    ${[...Warnings, ...After.Warnings].map((text) => html`<p class="problem">${text}</p>`)}
     ${Notes.map((text) => html`<p>${text}</p>`)}
     ${changed.length === 0 ? html`<p class="quiet">No share changes.</p>` : html`<table aria-label="Changed shares">
       <thead><tr><th>Instance</th><th>Before</th><th>After</th></tr></thead>

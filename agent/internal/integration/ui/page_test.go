@@ -42,6 +42,7 @@ func TestPage(t *testing.T) {
 	t.Run("definitions", func(t *testing.T) { readDefinitions(t, b) })
 	t.Run("stores", func(t *testing.T) { browseStores(t, b) })
 	b.run(t, "traffic", func(t *testing.T) { editTraffic(t, b) })
+	b.run(t, "address families", func(t *testing.T) { warnOfDualStackCanary(t, b) })
 	b.run(t, "drains", func(t *testing.T) { drainBesideCanary(t, b) })
 	b.run(t, "node drains", func(t *testing.T) { drainNode(t, b) })
 	b.run(t, "consumers", func(t *testing.T) { listConsumers(t, b) })

@@ -72,3 +72,21 @@ func editTraffic(t *testing.T, b *browser) {
 	b.click("button", "Save")
 	b.until(`one('.share', ' 2.5%') && one('.share', ' 97.5%') && one('.traffic', 'tag canary: 2.5%')`)
 }
+
+// warnOfDualStackCanary checks that the editor's preview and the saved policy both warn about a
+// canary that gets all calls of the clients that prefer IPv6.
+func warnOfDualStackCanary(t *testing.T, b *browser) {
+	a := agenttest.Start(t, agenttest.HCL(`ui_config { enabled = true }`))
+	a.Put(t, "/v1/agent/service/register", `{"Name": "web", "ID": "web-old", "Address": "192.0.2.1", "Port": 80, "Weights": {"Passing": 95, "Warning": 1}}`)
+	a.Put(t, "/v1/agent/service/register", `{"Name": "web", "ID": "web-new", "Address": "192.0.2.2", "Port": 80, "Tags": ["canary"],
+		"TaggedAddresses": {"lan_ipv6": {"Address": "2001:db8::2", "Port": 80}}}`)
+	b.load(a.URL("/ui/#/services/web"))
+	defer b.load("about:blank")
+	b.click("button", "Change weights")
+	b.click("button", "Add rule")
+	b.fill("[name=Tag]", "canary")
+	b.fill("[name=Weight]", "5")
+	b.until(`one('.effect .problem', 'send "web-new" all their calls instead of 5.0%')`)
+	b.click("button", "Save")
+	b.until(`!one('.effect') && one('.problem', 'send "web-new" all their calls instead of 5.0%')`)
+}
