@@ -30,14 +30,14 @@ var catalogDomain = domain{
 		row[catalog.Node]{
 			kind: 48, name: "Node", group: "Register",
 			indexes: func(r *catalog.Node) int {
-				return indexEntries(1+min(len(r.ID), 1), 0) + min(len(r.Address), 1)*indexEntries(1, len(r.Address)+len(r.Name))
+				return indexEntries(1+min(len(r.ID), 1), 0) + addressEntries(r.IndexedAddresses(), len(r.Name))
 			},
 		},
 		row[catalog.Service]{
 			kind: 49, name: "Service", group: "Register",
 			indexes: func(r *catalog.Service) int {
 				named := len(r.Name) + len(r.Node) + len(r.ID)
-				return indexEntries(2, len(r.Node)+len(r.ID)+named) + min(len(r.Address), 1)*indexEntries(1, len(r.Address)+named)
+				return indexEntries(2, len(r.Node)+len(r.ID)+named) + addressEntries(r.IndexedAddresses(), named)
 			},
 		},
 		row[catalog.Mark]{kind: 50, name: "CatalogMark", group: "Index"},

@@ -136,3 +136,14 @@ func rowBytes(row any) int {
 // indexEntries estimates the memory of n entries in an [mvcc.Map]. keyBytes is the total length of
 // their keys, excluding keys that share their memory with the row.
 func indexEntries(n, keyBytes int) int { return n*indexEntryBytes + keyBytes }
+
+// addressEntries estimates the memory of a row's entries in an address index. Each key consists of
+// an address, and of a name with the length nameBytes.
+func addressEntries(addresses [3]string, nameBytes int) (bytes int) {
+	for _, address := range addresses {
+		if address != "" {
+			bytes += indexEntries(1, len(address)+nameBytes)
+		}
+	}
+	return bytes
+}
