@@ -111,13 +111,33 @@ func (r *resolver) expandTemplate(pos Pos, path, text string) []string {
 			r.errs.add(pos, "%s: cannot expand the template %q: %v", path, shorten(text), err)
 			return nil
 		}
-		if strings.TrimSpace(filled) == "" {
+		switch {
+		case strings.TrimSpace(filled) != "":
+		case r.isAdditionalAddress(path):
+			r.note(path, " is ignored: the template %q returned no address", shorten(text))
+		default:
 			r.errs.add(pos, "%s: the template %q returned no address", path, shorten(text))
 		}
 		text = filled
 		r.recordTemplateResult(path, strings.Fields(text))
 	}
 	return strings.Fields(text)
+}
+
+// isAdditionalAddress reports whether the agent can work without the address in the key path. Hosts
+// that have no such address can then share a configuration file with hosts that have one.
+func (r *resolver) isAdditionalAddress(path string) bool {
+	switch path {
+	case "advertise_addr_wan_ipv4", "advertise_addr_wan_ipv6":
+		return true
+	case "advertise_addr_ipv4": // see defaultAdvertise for when this is the main address
+		return r.text("advertise_addr") != "" || r.out.BindAddr != netip.IPv4Unspecified()
+	case "advertise_addr_ipv6":
+		return r.text("advertise_addr") != "" || r.out.BindAddr != netip.IPv6Unspecified()
+	case "advertise_addr_wan": // a server in the WAN pool would advertise an unreachable LAN address
+		return !r.boolean("server") || r.out.Ports.SerfWAN <= 0
+	}
+	return false
 }
 
 // recordTemplateResult records the addresses that a key's template returned, so that [Compare] can
@@ -371,7 +391,26 @@ func (r *resolver) client(what, name string, port int, unix bool) (at []listener
 			at = append(at, l)
 		}
 	}
-	return at, sockets
+	wildcard := slices.IndexFunc(at, func(l listener) bool { return l.at.Addr().IsUnspecified() })
+	if wildcard < 0 || len(at) == 1 {
+		return at, sockets
+	}
+	if r.text(path) == "" {
+		path = "client_addr"
+	}
+	r.refuseWildcardList(path, at[wildcard].at.Addr())
+	return at[wildcard : wildcard+1], sockets // the other addresses would cause further errors
+}
+
+// refuseWildcardList reports, once for each key, a list that has a wildcard and other addresses.
+// Dropping the other addresses would be unsafe: "0.0.0.0 ::1" would be open on every IPv6 address.
+func (r *resolver) refuseWildcardList(path string, wildcard netip.Addr) {
+	if slices.Contains(r.wildcardLists, path) {
+		return
+	}
+	r.wildcardLists = append(r.wildcardLists, path)
+	r.fail(path, " cannot combine %s with other addresses, because %s already listens on all IPv4 and IPv6 addresses: "+
+		"use it alone, or list only specific addresses", wildcard, wildcard)
 }
 
 func places(all []listener) []string {

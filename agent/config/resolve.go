@@ -39,6 +39,8 @@ type resolver struct {
 	partial bool
 	// aliases collects the alias checks that mirror the health of a service on this agent.
 	aliases []alias
+	// wildcardLists holds the keys that [resolver.refuseWildcardList] has reported.
+	wildcardLists []string
 }
 
 func (r *resolver) resolve() {
