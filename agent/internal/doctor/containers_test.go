@@ -22,7 +22,7 @@ func TestAdviceForLabelledContainers(t *testing.T) {
 			{CheckState: local.CheckState{Check: &health.Check{Type: check.Container}}, Definition: &check.Definition{}},
 			{CheckState: local.CheckState{Check: &health.Check{}}, Definition: &check.Definition{TCP: "172.17.0.2:80"}},
 		}}
-		return instanceFaults([]instance{{state, address}}, node, hostNetwork{own: []netip.Addr{node}, bound: map[int][]netip.Addr{}})
+		return instanceFaults([]instance{{state, address, netip.Addr{}}}, node, hostNetwork{own: []netip.Addr{node}, bound: map[int][]netip.Addr{}})
 	}
 	if got := faultsAt(node); got != nil {
 		t.Errorf("a published port has the faults %+v", got)

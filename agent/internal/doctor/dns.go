@@ -65,7 +65,7 @@ func (p *Prober) explainQueries(ctx context.Context, faults []Fault) {
 		case err != nil, ctx.Err() != nil: // report the fault without an explanation
 		case fault.Kind == kindDNSFailed.code:
 			faults[i].Forwarded = why.Code == ""
-		case len(why.Answers) > 0:
+		case why.Code == "NOERROR": // also without answers, since the client may have asked for another type
 			faults[i].resolved = true
 		case len(why.Instances) > 0:
 			faults[i].Detail += fmt.Sprintf(": %s (%s: %s)", why.Text, why.Instances[0].ServiceID, why.Instances[0].Reason)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 )
@@ -25,12 +26,17 @@ type instance struct {
 	// addr is the IP address that discovery returns for the instance. It is the zero value if the
 	// instance's address is a host name.
 	addr netip.Addr
+	// additional is the address that DNS returns in the other family, or the zero value.
+	additional netip.Addr
 }
 
 // probeInstances looks for mistakes in the instances that are registered with this agent. It
 // compares each instance's address and port with the targets of its checks, and with the host's
 // listening sockets.
 func (p *Prober) probeInstances(ctx context.Context, n hostNetwork) []Fault {
+	node := &catalog.Node{Address: p.Members.Addr().Addr().String(), TaggedAddresses: map[string]string{
+		"lan_ipv4": p.Started.AdvertiseIPv4.String(), "lan_ipv6": p.Started.AdvertiseIPv6.String(), // the text of a zero address is ignored
+	}}
 	var all []instance
 	for _, s := range first(p.Local.Services(), maxInstances) {
 		if ctx.Err() != nil {
@@ -38,8 +44,8 @@ func (p *Prober) probeInstances(ctx context.Context, n hostNetwork) []Fault {
 		}
 		if state, ok := p.Local.InstanceState(s.ID); ok {
 			state.Checks = slices.DeleteFunc(state.Checks, func(c local.CheckDetail) bool { return c.Check.ServiceID == "" })
-			addr, _ := netip.ParseAddr(cmp.Or(s.Address, p.Members.Addr().Addr().String()))
-			all = append(all, instance{state, addr.Unmap()})
+			published := s.Published(node)
+			all = append(all, instance{InstanceState: state, addr: published.MainIP, additional: published.Additional()})
 		}
 	}
 	faults := instanceFaults(all, p.Members.Addr().Addr(), n)
@@ -53,7 +59,7 @@ func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (fault
 	bridge := netip.MustParsePrefix("172.17.0.0/16")
 	for _, in := range all {
 		replaced := slices.ContainsFunc(all, func(other instance) bool { return other.Service.Name == in.Service.Name && other.passes() })
-		own := in.listenerFaults(n)
+		own := append(in.listenerFaults(n), in.additionalAddressFaults(n)...)
 		for _, c := range in.Checks {
 			if c.Check.Type == check.Displaced {
 				own = append(own, faultf(kindCheckDisplaced, "shares its check ID")...)
@@ -148,6 +154,16 @@ func (in instance) listenerFaults(n hostNetwork) []Fault {
 	}
 	faults[0].Confirmed = misdirected && !n.forwards
 	return faults
+}
+
+// additionalAddressFaults returns a fault if an instance listens at its main address, but not at
+// its address of the other family. Most clients then fall back to the main address.
+func (in instance) additionalAddressFaults(n hostNetwork) []Fault {
+	port := in.Service.Port
+	if isLabelled(in.InstanceState) || !in.passes() || !slices.Contains(n.own, in.additional) || !n.listens(in.addr, port) || n.listens(in.additional, port) {
+		return nil
+	}
+	return faultf(kindOtherListener, "is also published at %s, but the port is bound to %s", netip.AddrPortFrom(in.additional, uint16(port)), n.bound[port][0])
 }
 
 // targetFaults returns a fault if a check does not test the address that discovery returns for the

@@ -34,8 +34,12 @@ func (n hostNetwork) isOwn(a netip.Addr) bool {
 	return a.IsLoopback() || a.IsUnspecified() || slices.Contains(n.own, a)
 }
 
+// listens reports whether a socket may serve an address and port. A socket at 0.0.0.0 serves only
+// IPv4, and one at :: usually serves both families.
 func (n hostNetwork) listens(a netip.Addr, port int) bool {
-	return slices.ContainsFunc(n.bound[port], func(b netip.Addr) bool { return b == a || b.IsUnspecified() })
+	return slices.ContainsFunc(n.bound[port], func(b netip.Addr) bool {
+		return b == a || b == netip.IPv6Unspecified() || (b == netip.IPv4Unspecified() && !a.Is6())
+	})
 }
 
 // network reads the host's sockets from the Linux tables in /proc/net.
