@@ -45,9 +45,8 @@ type Server struct {
 	// SaveDiverged saves a diverged state to a file by calling write, and returns the file's path.
 	// It overwrites the previous such file. It may be nil.
 	SaveDiverged func(write func(io.Writer) error) (path string, err error)
-	// MayRemove returns an error if the removal of a server from the Raft configuration would cost
-	// the quorum.
-	MayRemove func(ctx context.Context, id string) error
+	// Remove removes a server from the Raft configuration, unless that would cost the quorum.
+	Remove func(ctx context.Context, id string) error
 	// Outdated returns an error if a running server's release cannot apply the Raft log, for
 	// example after a downgrade. If it is nil, no server counts as outdated.
 	Outdated func(id string) error
@@ -133,10 +132,7 @@ func (s *Server) removePeer(ctx context.Context, op operation) error {
 	}
 	for _, p := range s.Replica.Node.Peers() {
 		if p.ID == id {
-			if err := s.MayRemove(ctx, id); err != nil {
-				return err
-			}
-			return replica.Error(s.Replica.Node.RemoveServer(ctx, id))
+			return replica.Error(s.Remove(ctx, id))
 		}
 	}
 	return &mvcc.Error{Code: mvcc.Unknown, Text: what + " was not found in the Raft configuration"}

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -23,70 +24,102 @@ import (
 // equals ten election timeouts.
 const SilentFor = 5 * time.Second
 
-// evidenceTimeout limits the requests of one check. It is much shorter than the time for which a
-// leaving server waits for its removal.
-const evidenceTimeout = time.Second
+const (
+	// evidenceTimeout is how long a check waits for responses from the voters. It is much shorter
+	// than the time for which a leaving server waits for its removal.
+	evidenceTimeout = time.Second
+	evidencePoll    = 10 * time.Millisecond
+)
 
 // Raft is the leader's Raft node.
 type Raft interface {
 	Peers() []consensus.Peer
 	FollowerProgress() map[string]consensus.Progress
+	// Verify sends a heartbeat to all voters, and returns when a quorum has responded.
 	Verify(ctx context.Context) error
+	RemoveServer(ctx context.Context, id string) error
 }
 
-// Guard checks removals on the leader.
+// Guard removes servers on the leader, if that is safe.
 type Guard struct {
-	Raft Raft
-	// Member returns the gossip member with a node ID. It returns false for a pruned server.
-	Member func(id string) (gossip.Member, bool)
-	// Departing asks a server whether it is leaving of its own accord. It returns false if the
-	// server does not respond.
-	Departing func(ctx context.Context, id string) bool
+	raft      Raft
+	member    func(id string) (gossip.Member, bool)
+	departing func(ctx context.Context, id string) bool
+	removing  chan struct{} // a semaphore with one slot
+}
+
+// NewGuard returns a Guard. member returns the gossip member with a node ID, or false for a server
+// that was pruned. departing asks a server whether it is leaving of its own accord, and returns
+// false if the server does not respond.
+func NewGuard(raft Raft, member func(id string) (gossip.Member, bool), departing func(ctx context.Context, id string) bool) *Guard {
+	return &Guard{raft: raft, member: member, departing: departing, removing: make(chan struct{}, 1)}
+}
+
+// Remove removes a server if [Guard.Check] allows it. Removals run one at a time. Otherwise two of
+// them could pass the check, each by counting on the server that the other removes.
+func (g *Guard) Remove(ctx context.Context, id string) error {
+	select {
+	case g.removing <- struct{}{}:
+		defer func() { <-g.removing }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if err := g.Check(ctx, id); err != nil {
+		return err
+	}
+	return g.raft.RemoveServer(ctx, id)
 }
 
 // Check returns an error if the voters that would remain without the server id have no quorum. The
-// error names the voters that are down. A voter is down if either gossip or Raft says so.
+// error names the voters that are down. A voter counts only if it acknowledges a request that the
+// leader has sent after the check began, and if gossip shows it as alive and not stopping.
 //
-// Newer evidence overrules gossip in two situations:
+// Gossip is overruled in two situations:
 //
-//   - A voter that has left counts as up if it confirms that it is still waiting for its own
-//     removal. If two of three servers leave at once, neither could be removed otherwise, and the
-//     third would lose its quorum when they stop.
-//   - A server that no longer responds to the leader can be removed if the other voters prove their
-//     quorum, by confirming the leadership now. A dead server can thus be removed while a firewall
-//     blocks only the gossip of another voter.
-func (g Guard) Check(ctx context.Context, id string) error {
-	others, target := g.voters(id)
-	if target == nil || len(others) == 0 || hasQuorum(others, voter.isUp) {
+//   - A voter that has left counts if it confirms that it is still waiting for its own removal. If
+//     two of three servers leave at once, neither could be removed otherwise, and the third would
+//     lose its quorum when they stop.
+//   - If the server id no longer responds to the leader, every voter counts that still does. A dead
+//     server can thus be removed while a firewall blocks only the gossip of another voter.
+func (g *Guard) Check(ctx context.Context, id string) error {
+	began := time.Now()
+	others, target := g.voters(id, began)
+	if target == nil || len(others) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, evidenceTimeout)
 	defer cancel()
-	for i, v := range others {
-		others[i].departing = v.status == gossip.Left && v.keepsVoting() && g.Departing(ctx, v.id)
+	departing := map[string]bool{}
+	mayCount := func(v voter) bool {
+		return !v.silent && !v.stopping && (v.status == gossip.Alive || departing[v.id] || target.silent)
 	}
-	if hasQuorum(others, voter.isUp) || (!target.responds && g.hasQuorumWithout(ctx, id)) {
-		return nil
+	for _, v := range others {
+		if v.status == gossip.Left && !v.silent && !hasQuorum(others, mayCount) {
+			departing[v.id] = g.departing(ctx, v.id)
+		}
+	}
+	counts := func(v voter) bool { return mayCount(v) && v.acknowledged }
+	if hasQuorum(others, mayCount) {
+		_ = g.raft.Verify(ctx) // only its heartbeats matter, because its quorum may include the target
+	}
+	for waiting := true; waiting && hasQuorum(others, mayCount); waiting = backoff.Sleep(ctx, evidencePoll) {
+		others, target = g.voters(id, began)
+		if target == nil || hasQuorum(others, counts) {
+			return nil
+		}
+	}
+	if !hasQuorum(others, mayCount) { // the voters have had no time to respond, so do not blame them for that
+		counts = mayCount
 	}
 	var down []string
 	for _, v := range others {
-		if !v.isUp() {
+		if !counts(v) {
 			down = append(down, v.name+" "+v.whyDown())
 		}
 	}
 	return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(
 		"cannot remove server %s: %d voters would remain with %d reachable, but quorum requires %d. Start or remove the unreachable servers first: %s",
 		target.name, len(others), len(others)-len(down), quorum(len(others)), strings.Join(down, ", "))}
-}
-
-// hasQuorumWithout reports whether a quorum confirms the leadership without the help of the server
-// id, and without a server that is stopping.
-func (g Guard) hasQuorumWithout(ctx context.Context, id string) bool {
-	if err := g.Raft.Verify(ctx); err != nil {
-		return false
-	}
-	others, target := g.voters(id)
-	return target == nil || (!target.responds && hasQuorum(others, voter.keepsVoting))
 }
 
 // voter is what the leader knows about one voter.
@@ -96,19 +129,15 @@ type voter struct {
 	// status is gossip.None if the voter is not a member, for example because it was pruned.
 	status   gossip.Status
 	stopping bool
-	// responds is true if the leader has recently counted an acknowledgment from the voter.
-	responds bool
-	// fresh is true if the voter has lost its Raft state.
+	// fresh is true if the voter has lost its Raft state, so that the leader ignores its responses.
 	fresh bool
-	// departing is true if the voter has left, but has just confirmed that it is still running.
-	departing bool
+	// silent is true if the voter is fresh, or has not responded for SilentFor.
+	silent bool
+	// acknowledged is true if the voter has responded to a request that was sent during the check.
+	acknowledged bool
 }
 
-func (v voter) keepsVoting() bool { return v.responds && !v.stopping }
-
-func (v voter) isUp() bool { return v.keepsVoting() && (v.status == gossip.Alive || v.departing) }
-
-// whyDown completes a sentence about a voter that is not up.
+// whyDown completes a sentence about a voter that does not count.
 func (v voter) whyDown() string {
 	switch {
 	case v.status == gossip.None:
@@ -124,26 +153,27 @@ func (v voter) whyDown() string {
 }
 
 // voters returns the voters other than id, and the voter id itself. target is nil if id is not a
-// voter.
-func (g Guard) voters(id string) (others []voter, target *voter) {
-	progress := g.Raft.FollowerProgress()
-	for _, p := range g.Raft.Peers() {
+// voter. began is the time at which the check began.
+func (g *Guard) voters(id string, began time.Time) (others []voter, target *voter) {
+	progress := g.raft.FollowerProgress()
+	elapsed := time.Since(began)
+	for _, p := range g.raft.Peers() {
 		if !p.Voter {
 			continue
 		}
 		v := voter{id: p.ID, name: "with ID " + p.ID}
-		if m, ok := g.Member(p.ID); ok {
+		if m, ok := g.member(p.ID); ok {
 			v.name, v.status, v.stopping = fmt.Sprintf("%q (id %s)", m.Name, p.ID), m.Status, m.Stopping
 		}
 		known, isFollower := progress[p.ID]
-		v.fresh = known.Fresh
 		switch {
-		case !isFollower:
-			v.responds = true
+		case !isFollower: // this server, or any server once this one has lost the leadership
+			v.acknowledged = true
 		case known.LastContact < 0: // a new leader has had no responses yet, so it relies on gossip
-			v.responds = v.status == gossip.Alive
+			v.silent = v.status != gossip.Alive
 		default:
-			v.responds = known.LastContact < SilentFor && !known.Fresh
+			v.fresh, v.silent = known.Fresh, known.Fresh || known.LastContact >= SilentFor
+			v.acknowledged = known.LastContact <= elapsed
 		}
 		if p.ID == id {
 			target = &v
