@@ -210,6 +210,7 @@ type serviceBody struct {
 	TaggedAddresses   map[string]catalog.ServiceAddress
 	Meta              map[string]string
 	Port              int
+	Ports             catalog.Ports
 	SocketPath        string
 	Weights           *catalog.Weights
 	EnableTagOverride bool
@@ -289,7 +290,7 @@ func (b *registerBody) command() *health.Register {
 
 func (s *serviceBody) service() *catalog.Service {
 	out := &catalog.Service{Kind: s.Kind, ID: s.ID, Name: s.Service, Tags: s.Tags, Address: s.Address,
-		TaggedAddresses: s.TaggedAddresses, Meta: s.Meta, Port: s.Port, SocketPath: s.SocketPath,
+		TaggedAddresses: s.TaggedAddresses, Meta: s.Meta, Port: s.Port, Ports: s.Ports, SocketPath: s.SocketPath,
 		EnableTagOverride: s.EnableTagOverride, Locality: s.Locality, Proxy: s.Proxy, Native: s.Connect.Native}
 	if s.Weights != nil {
 		out.Weights = *s.Weights

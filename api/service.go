@@ -18,6 +18,7 @@ type agentServiceShape struct {
 	Tags              []string
 	Meta              map[string]string
 	Port              int
+	Ports             catalog.Ports `json:",omitempty"`
 	Address           string
 	SocketPath        string                            `json:",omitempty"`
 	TaggedAddresses   map[string]catalog.ServiceAddress `json:",omitempty"`
@@ -32,7 +33,7 @@ type agentServiceShape struct {
 }
 
 func newAgentService(s *catalog.Service, dc string) *agentServiceShape {
-	out := &agentServiceShape{Kind: s.Kind, ID: s.ID, Service: s.Name, Tags: nonNilList(s.Tags), Meta: s.Meta, Port: s.Port,
+	out := &agentServiceShape{Kind: s.Kind, ID: s.ID, Service: s.Name, Tags: nonNilList(s.Tags), Meta: s.Meta, Port: s.Port, Ports: s.Ports,
 		Address: s.Address, SocketPath: s.SocketPath, TaggedAddresses: s.TaggedAddresses, Weights: s.Weights,
 		EnableTagOverride: s.EnableTagOverride, Proxy: s.Proxy, Datacenter: dc, Locality: s.Locality}
 	if out.Meta == nil {

@@ -42,8 +42,9 @@ type nodeService struct {
 	Address           string
 	TaggedAddresses   map[string]catalog.ServiceAddress `json:",omitempty"`
 	Meta              map[string]string
-	Port              int    `json:",omitempty"`
-	SocketPath        string `json:",omitempty"`
+	Port              int           `json:",omitempty"`
+	Ports             catalog.Ports `json:",omitempty"`
+	SocketPath        string        `json:",omitempty"`
 	Weights           catalog.Weights
 	EnableTagOverride bool
 	Locality          *catalog.Locality `json:",omitempty" filter:"-"`
@@ -56,7 +57,7 @@ type nodeService struct {
 
 func newNodeService(s *catalog.Service) *nodeService {
 	return &nodeService{Kind: s.Kind, ID: s.ID, Service: s.Name, Tags: nonNilList(s.Tags), Address: s.Address,
-		TaggedAddresses: s.TaggedAddresses, Meta: s.Meta, Port: s.Port, SocketPath: s.SocketPath, Weights: s.Weights,
+		TaggedAddresses: s.TaggedAddresses, Meta: s.Meta, Port: s.Port, Ports: s.Ports, SocketPath: s.SocketPath, Weights: s.Weights,
 		EnableTagOverride: s.EnableTagOverride, Locality: s.Locality, Proxy: s.Proxy, Connect: connect{s.Native},
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex}
 }
@@ -79,6 +80,7 @@ type instance struct {
 	ServiceWeights           catalog.Weights
 	ServiceMeta              map[string]string
 	ServicePort              int
+	ServicePorts             catalog.Ports `json:",omitempty"`
 	ServiceSocketPath        string
 	ServiceEnableTagOverride bool
 	ServiceProxy             proxy
@@ -94,7 +96,7 @@ func newInstance(i *catalog.Instance, dc string) *instance {
 	out := &instance{ID: n.ID, Node: n.Name, Address: n.Address, Datacenter: dc, TaggedAddresses: n.TaggedAddresses,
 		NodeMeta: n.Meta, ServiceKind: s.Kind, ServiceID: s.ID, ServiceName: s.Name, ServiceTags: nonNilList(s.Tags),
 		ServiceAddress: s.Address, ServiceTaggedAddresses: s.TaggedAddresses, ServiceWeights: s.Weights,
-		ServiceMeta: s.Meta, ServicePort: s.Port, ServiceSocketPath: s.SocketPath,
+		ServiceMeta: s.Meta, ServicePort: s.Port, ServicePorts: s.Ports, ServiceSocketPath: s.SocketPath,
 		ServiceEnableTagOverride: s.EnableTagOverride, ServiceProxy: s.Proxy, ServiceConnect: connect{s.Native},
 		ServiceLocality: s.Locality, CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex}
 	if out.ServiceMeta == nil {

@@ -18,12 +18,14 @@ func (n *node) useWAN() { n.Address = cmp.Or(n.TaggedAddresses[tagWAN], n.Addres
 func (s *nodeService) useWAN() {
 	wan := s.TaggedAddresses[tagWAN]
 	s.Address, s.Port = cmp.Or(wan.Address, s.Address), cmp.Or(wan.Port, s.Port)
+	s.Ports = s.Ports.WithDefault(s.Port)
 }
 
 func (i *instance) useWAN() {
 	i.Address = cmp.Or(i.TaggedAddresses[tagWAN], i.Address)
 	wan := i.ServiceTaggedAddresses[tagWAN]
 	i.ServiceAddress, i.ServicePort = cmp.Or(wan.Address, i.ServiceAddress), cmp.Or(wan.Port, i.ServicePort)
+	i.ServicePorts = i.ServicePorts.WithDefault(i.ServicePort)
 }
 
 func (*healthCheck) useWAN() {} // checks have no addresses

@@ -111,7 +111,7 @@ func TestTransactionsThatAreRefused(t *testing.T) {
 		{request: "PUT /v1/txn?0", send: `[{"KV": `, status: 400, body: "Failed to parse body: unexpected EOF"},
 		{request: "PUT /v1/txn?1", send: `{"KV":{}}`, status: 400, body: "Failed to parse body: json: cannot unmarshal object: it must be an array"},
 		{request: "PUT /v1/txn?2", send: `[{"Key":{}}]`, status: 400, body: `Failed to parse body: json: unknown field "Key"`},
-		{request: "PUT /v1/txn?3", send: `[{"Service":{"Service":{"Ports":[]}}}]`, status: 400, body: `Failed to parse body: json: unknown field "Ports"`},
+		{request: "PUT /v1/txn?3", send: `[{"Service":{"Service":{"Harbors":[]}}}]`, status: 400, body: `Failed to parse body: json: unknown field "Harbors"`},
 		{request: "PUT /v1/txn?4", send: `[{"KV":{"Value":"***"}}]`, status: 400, body: "Failed to parse body: illegal base64 data at input byte 0"},
 		{request: "PUT /v1/txn?5", send: `[{},{"KV":{},"Node":{}}]`, status: 400, body: "Failed to parse body: operation 1 has 2 of KV, Node, Service and Check; only one is allowed"},
 		{request: "PUT /v1/txn?6", send: `[{"KV":{"Namespace":"x"}}]`, status: 400, body: `Invalid request body: "Namespace" - Namespaces are a Consul Enterprise feature`},

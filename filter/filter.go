@@ -272,7 +272,7 @@ func (m *match) walk(shape reflect.Type, path []string) (test, error) {
 			}
 			return m.missing()
 		}, err
-	case shape.Kind() == reflect.Slice && shape.Elem().Kind() == reflect.Pointer:
+	case isObjectList(shape):
 		inner, err := m.walk(shape.Elem(), path)
 		return func(v reflect.Value) bool {
 			for i := range v.Len() {
@@ -284,6 +284,11 @@ func (m *match) walk(shape reflect.Type, path []string) (test, error) {
 		}, err
 	}
 	return nil, m.invalidSelector()
+}
+
+// isObjectList reports whether shape is a list of structs, or of pointers to structs.
+func isObjectList(shape reflect.Type) bool {
+	return shape.Kind() == reflect.Slice && (shape.Elem().Kind() == reflect.Pointer || shape.Elem().Kind() == reflect.Struct)
 }
 
 // fieldNamed returns the struct field that expressions refer to as name. A field's name in
@@ -339,7 +344,7 @@ func (m *match) compare(shape reflect.Type) (test, error) {
 		matches = m.compareKeys()
 	case kind == reflect.Slice && shape.Elem().Kind() == reflect.String:
 		matches = m.compareList()
-	case kind == reflect.Slice && shape.Elem().Kind() == reflect.Pointer && m.operator == grammar.MatchIsEmpty:
+	case isObjectList(shape) && m.operator == grammar.MatchIsEmpty:
 		matches = isEmpty
 	}
 	switch {

@@ -28,6 +28,7 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 	restore.RecordLineage = a.Replica.Machine.View().Protocol() >= state.LineageVersion
 	restore.KeepJoining = keep && a.supported(state.LineageVersion)
 	restore.ShortNumbers = meta.ShortNumbers && view.HasShortNumbers() && a.Replica.Machine.View().HasShortNumbers()
+	restore.NamedPorts = view.HasNamedPorts()
 	parts := bufio.NewWriterSize(partWriter{ctx, a.Replica, restore}, partBytes)
 	err := state.WriteUpload(parts, view)
 	if err == nil {

@@ -257,6 +257,7 @@ func (s record) registration(errs *problems) *check.Registration {
 		Tags:              get[[]string](s, "service.tags"),
 		Address:           get[string](s, "service.address"),
 		Port:              get[int](s, "service.port"),
+		Ports:             s.ports(),
 		SocketPath:        get[string](s, "service.socket_path"),
 		Meta:              get[map[string]string](s, "service.meta"),
 		EnableTagOverride: get[bool](s, "service.enable_tag_override"),
@@ -337,6 +338,15 @@ func (s record) weights() catalog.Weights {
 		w.Warning = v.value.(int)
 	}
 	return w
+}
+
+func (s record) ports() (ports catalog.Ports) {
+	for _, p := range get[[]record](s, "service.ports") {
+		ports = append(ports, catalog.NamedPort{
+			Name: get[string](p, "service.ports.name"), Port: get[int](p, "service.ports.port"), Default: get[bool](p, "service.ports.default"),
+		})
+	}
+	return ports
 }
 
 func (s record) taggedAddresses() map[string]catalog.ServiceAddress {
@@ -524,6 +534,8 @@ func (s record) serviceErrorPos(reg check.Registration) Pos {
 	switch {
 	case service.Name == "":
 		return s.pos
+	case service.CheckPorts() != nil:
+		return s.at("service.ports")
 	case service.SocketPath != "" && (service.Address != "" || service.Port != 0):
 		return s.at("service.socket_path")
 	case service.Locality != nil && service.Locality.Region == "":

@@ -17,7 +17,7 @@ var publicKeys = regexp.MustCompile(`^(` + strings.Join(strings.Fields(`
 	etcd\.auto_compaction zookeeper\.sasl_tokens
 	telemetry\.(metrics_prefix|prefix_filter|statsd_address|statsite_address|dogstatsd_addr|dogstatsd_tags)
 	watches\.(datacenter|filter|key|prefix|service|tag|state|name|http_handler_config\.method)
-	service\.(id|name|tags|address|socket_path|tagged_addresses\.address)
+	service\.(id|name|tags|address|ports\.name|socket_path|tagged_addresses\.address)
 	check\.(id|name|service_id|status|method|expect_body|tcp|udp|grpc|h2ping|tls_server_name|docker_container_id|shell|alias_node|alias_service|os_service)
 `), "|") + `)$`)
 

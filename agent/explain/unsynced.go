@@ -55,6 +55,9 @@ func rejection(s *local.InstanceState) *api.SyncProblem {
 			Fix:   `make the check pass, and run "muster doctor" for the cause of its rejection`,
 		}
 	}
+	if mvcc.CodeOf(s.Rejection) == mvcc.NotUpgraded {
+		return &api.SyncProblem{Cause: fmt.Sprint("its registration waits, because ", s.Rejection), Fix: "upgrade those servers; the agent then registers it"}
+	}
 	if mvcc.CodeOf(s.Rejection) == mvcc.DiskFull {
 		return &api.SyncProblem{Cause: fmt.Sprint("the servers rejected its registration: ", s.Rejection), Fix: "free that space; the agent then registers it again"}
 	}

@@ -38,7 +38,8 @@ type serviceJSON struct {
 	TaggedAddresses   map[string]catalog.ServiceAddress `json:",omitempty"`
 	Meta              map[string]string
 	Port              int
-	SocketPath        string `json:",omitempty"`
+	Ports             catalog.Ports `json:",omitempty"`
+	SocketPath        string        `json:",omitempty"`
 	Weights           catalog.Weights
 	EnableTagOverride bool
 	Locality          *catalog.Locality `json:",omitempty"`
@@ -199,7 +200,7 @@ func newServiceRecord(s *catalog.Service, token string) serviceRecord {
 		Source: sourceRemote,
 		Service: serviceJSON{
 			Kind: s.Kind, ID: s.ID, Service: s.Name, Tags: s.Tags, Address: s.Address,
-			TaggedAddresses: s.TaggedAddresses, Meta: s.Meta, Port: s.Port, SocketPath: s.SocketPath,
+			TaggedAddresses: s.TaggedAddresses, Meta: s.Meta, Port: s.Port, Ports: s.Ports, SocketPath: s.SocketPath,
 			Weights: s.Weights, EnableTagOverride: s.EnableTagOverride, Locality: s.Locality,
 			Proxy: s.Proxy, Connect: connectJSON{s.Native},
 		},
@@ -211,7 +212,7 @@ func (r *serviceRecord) registration() check.Registration {
 	s := &r.Service
 	return check.Registration{Token: r.Token, Service: catalog.Service{
 		Kind: s.Kind, ID: s.ID, Name: s.Service, Tags: s.Tags, Address: s.Address,
-		TaggedAddresses: s.TaggedAddresses, Meta: s.Meta, Port: s.Port, SocketPath: s.SocketPath,
+		TaggedAddresses: s.TaggedAddresses, Meta: s.Meta, Port: s.Port, Ports: s.Ports, SocketPath: s.SocketPath,
 		Weights: s.Weights, EnableTagOverride: s.EnableTagOverride, Locality: s.Locality,
 		Proxy: s.proxy(), Native: s.Connect.Native,
 	}}

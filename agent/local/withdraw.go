@@ -3,6 +3,7 @@ package local
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -60,8 +61,11 @@ func (t *table) isListedElsewhere(row *catalog.Service) bool {
 	return s != nil && s.published != nil && hasMoved(s.published, row)
 }
 
+// hasMoved reports whether clients that still get old would be misled. An added named port is no
+// move, so an instance stays in the catalog while its new ports wait for an upgrade of the servers.
 func hasMoved(old, next *catalog.Service) bool {
-	return !catalog.SameName(old.Name, next.Name) || old.Address != next.Address || old.Port != next.Port
+	isGone := func(p catalog.NamedPort) bool { return next.PortNamed(p.Name) != p.Port }
+	return !catalog.SameName(old.Name, next.Name) || old.Address != next.Address || old.Port != next.Port || slices.ContainsFunc(old.Ports, isGone)
 }
 
 // criticalNodeCheck examines the critical node-level checks. rejected identifies one that the

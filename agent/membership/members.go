@@ -95,11 +95,13 @@ func (m *Members) ServerAddress(id string) string {
 // requests to that server can move to another one.
 //
 // When a server appears or returns, Follow asks r for an anti-entropy sync, because the servers may
-// have considered this agent gone and removed its node.
+// have considered this agent gone and removed its node. It also does so when a server's protocol
+// version changes, because a registration may have been waiting for that server's upgrade.
 func (m *Members) Follow(ctx context.Context, r Registry, gone, met func(id string)) error {
 	changed, cancel := m.Subscribe()
 	defer cancel()
-	alive := map[string]string{} // IDs of the live servers, by name
+	type process struct{ id, version string }
+	alive := map[string]process{} // the live servers, by name
 	places := 0
 	for {
 		if n := m.Places(); n != places {
@@ -108,7 +110,7 @@ func (m *Members) Follow(ctx context.Context, r Registry, gone, met func(id stri
 			places = n
 			r.Replaced()
 		}
-		back, now := false, map[string]string{}
+		back, now := false, map[string]process{}
 		for _, member := range m.Pool.Servers() {
 			if member.ID == m.ID {
 				continue
@@ -118,8 +120,8 @@ func (m *Members) Follow(ctx context.Context, r Registry, gone, met func(id stri
 			}
 			met(member.ID)
 			if member.Status == gossip.Alive {
-				now[member.Name] = member.ID
-				back = back || alive[member.Name] != member.ID
+				now[member.Name] = process{member.ID, member.Tags[VersionTag]}
+				back = back || alive[member.Name] != now[member.Name]
 			}
 		}
 		if len(alive) == 0 && len(now) > 0 {

@@ -73,7 +73,7 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 			}
 			continue
 		}
-		if _, ok := cmd.(*RecordProtocol); ok && b.view.Protocol() < tagVersion {
+		if _, ok := cmd.(*RecordProtocol); (ok || needsProtocol13(l.Data)) && b.view.Protocol() < tagVersion {
 			m.recent.reset(l.Index) // earlier entries may lack their write tags
 		}
 		m.spill(cmd)
@@ -140,7 +140,10 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 	if version > m.logVersion.Load() {
 		m.logVersion.Store(version)
 	}
-	shared := l.Index <= m.shareThrough && spec.sharesTxn
+	// Later entries must see a new protocol version in their base view, so the entry that records it
+	// gets its own transaction.
+	raisesProtocol := version == protocol13 && b.view.Protocol() < protocol13
+	shared := l.Index <= m.shareThrough && spec.sharesTxn && !raisesProtocol
 	if b.open != nil && !(shared && b.open.canAdvance()) {
 		b.close()
 	}
@@ -163,6 +166,9 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 			b.rebuild()
 		}
 		return result
+	}
+	if raisesProtocol {
+		tx.recordProtocol(protocol13)
 	}
 	m.hashes.add(l.Index, tx.sum())
 	m.deleted.note(tx)

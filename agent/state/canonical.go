@@ -237,7 +237,16 @@ func (c *canonical) locality(name string, l **catalog.Locality) {
 }
 
 func (c *canonical) instance(s *catalog.Service) {
-	defer c.end(c.fields(17))
+	// Ports is omitted if it is empty, so that other instances keep their encoding and their hash.
+	const alwaysPresent = 17
+	fields, withPorts := alwaysPresent, len(s.Ports) > 0
+	if c.reading {
+		s.Ports, withPorts = nil, c.sparse || c.nextMapHas(alwaysPresent+1)
+	}
+	if withPorts {
+		fields++
+	}
+	defer c.end(c.fields(fields))
 	c.text("Address", &s.Address)
 	c.number("CreateIndex", &s.CreateIndex)
 	c.flag("EnableTagOverride", &s.EnableTagOverride)
@@ -250,6 +259,9 @@ func (c *canonical) instance(s *catalog.Service) {
 	c.flag("Native", &s.Native)
 	c.text("Node", &s.Node)
 	integer(c, "Port", &s.Port)
+	if withPorts && c.key("Ports", false) {
+		c.ports(&s.Ports)
+	}
 	c.bytes("Proxy", &s.Proxy)
 	c.text("SocketPath", &s.SocketPath)
 	mapOf(c, "TaggedAddresses", &s.TaggedAddresses, c.address)
@@ -257,6 +269,27 @@ func (c *canonical) instance(s *catalog.Service) {
 	if c.key("Weights", s.Weights == catalog.Weights{}) {
 		c.weights(&s.Weights)
 	}
+}
+
+func (c *canonical) ports(ports *catalog.Ports) {
+	n, _ := c.list(len(*ports), true)
+	if c.reading {
+		if n == 0 || n > catalog.MaxPorts { // leave such a list to the library, which allocates with care
+			c.fail()
+			return
+		}
+		*ports = make(catalog.Ports, n)
+	}
+	for i := range *ports {
+		c.port(&(*ports)[i])
+	}
+}
+
+func (c *canonical) port(p *catalog.NamedPort) {
+	defer c.end(c.fields(3))
+	c.flag("Default", &p.Default)
+	c.text("Name", &p.Name)
+	integer(c, "Port", &p.Port)
 }
 
 func (c *canonical) weights(w *catalog.Weights) {

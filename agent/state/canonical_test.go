@@ -61,6 +61,9 @@ func randomize(r *rand.Rand, v reflect.Value) {
 		for i := range v.NumField() {
 			randomize(r, v.Field(i))
 		}
+		if s, ok := v.Addr().Interface().(*catalog.Service); ok && len(s.Ports) == 0 {
+			s.Ports = nil // an empty list is omitted
+		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), length, length))
 		for i := range length {

@@ -142,6 +142,13 @@ func (c *canonical) present(there bool) bool {
 // and false if the map is nil.
 func (c *canonical) pairs(n int, there bool) (int, bool) { return c.length(n, there, 0x80, 0xde) }
 
+// nextMapHas reports whether the input continues with a map of n entries, without consuming it. n
+// must be from 16 to 65535.
+func (c *canonical) nextMapHas(n int) bool {
+	rest := c.b[c.at:]
+	return len(rest) >= 3 && rest[0] == 0xde && int(binary.BigEndian.Uint16(rest[1:])) == n
+}
+
 // list encodes or decodes the header of a list with n elements. It returns the number of elements,
 // and false if the list is nil.
 func (c *canonical) list(n int, there bool) (int, bool) { return c.length(n, there, 0x90, 0xdc) }

@@ -34,7 +34,7 @@ var catalogDomain = domain{
 			},
 		},
 		row[catalog.Service]{
-			kind: 49, name: "Service", group: "Register",
+			kind: 49, name: "Service", group: "Register", fieldsSince: serviceVersion,
 			indexes: func(r *catalog.Service) int {
 				named := len(r.Name) + len(r.Node) + len(r.ID)
 				return indexEntries(2, len(r.Node)+len(r.ID)+named) + addressEntries(r.IndexedAddresses(), named)

@@ -138,6 +138,9 @@ type Restore struct {
 	// the restored data was last written by servers that all support [ShortNumbersVersion]. An
 	// older release may already have restored the same data, and given long numbers to clients.
 	ShortNumbers bool `codec:"ShortNumbers,omitempty"`
+	// NamedPorts must be set if the snapshot has instances with named ports. A server that was rolled
+	// back then stops at this entry, instead of failing to load the snapshot and diverging.
+	NamedPorts bool `codec:"NamedPorts,omitempty"`
 }
 
 // RaiseIndex is the command that raises the index of the state, and therefore of every response, to

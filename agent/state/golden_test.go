@@ -185,12 +185,30 @@ func TestGoldenExchange(t *testing.T) {
 func goldenHealthEntries(t *testing.T) (entries []health.Entry) {
 	var recorded []struct {
 		Node    *catalog.Node
-		Service *catalog.Service
-		Checks  []*health.Check
+		Service *struct { // the fields of catalog.Service at the time of the recording, in their order
+			Node, ID, Name, Kind     string
+			Tags                     []string
+			Address                  string
+			TaggedAddresses          map[string]catalog.ServiceAddress
+			Meta                     map[string]string
+			Port                     int
+			SocketPath               string
+			Weights                  catalog.Weights
+			EnableTagOverride        bool
+			Locality                 *catalog.Locality
+			Proxy                    []byte
+			Native                   bool
+			CreateIndex, ModifyIndex uint64
+		}
+		Checks []*health.Check
 	}
 	fill(t, &recorded)
 	for _, e := range recorded {
-		entries = append(entries, health.Entry{Node: e.Node, Service: e.Service, Checks: e.Checks})
+		service := new(catalog.Service)
+		if err := newDecoder().decode(library(t, e.Service), service); err != nil {
+			t.Fatal(err)
+		}
+		entries = append(entries, health.Entry{Node: e.Node, Service: service, Checks: e.Checks})
 	}
 	return entries
 }

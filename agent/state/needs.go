@@ -80,6 +80,8 @@ const (
 
 	// ShortNumbersVersion introduced [Restore.ShortNumbers].
 	ShortNumbersVersion = 13
+	// portsVersion introduced named ports.
+	portsVersion = 13
 )
 
 // Need is the minimum protocol version of a kind of command or row.

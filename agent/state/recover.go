@@ -68,7 +68,11 @@ func (tx *Txn) fork(b basis, now time.Time) {
 		b.Predecessor, b.Forked = hex.EncodeToString(old[:]), tx.index
 	}
 	id := tx.successorID(b.Predecessor, now)
-	tx.recordProtocol(BaseVersion)
+	protocol := BaseVersion
+	if tx.base.HasNamedPorts() { // a snapshot file does not record its protocol version
+		protocol = portsVersion
+	}
+	tx.recordProtocol(protocol)
 	tx.restore().basis.Set("", &b)
 	tx.Facts().Set(factCluster, &Fact{Name: factCluster, Value: id[:]})
 	tx.Facts().Set(factRecovered, &Fact{Name: factRecovered, Value: []byte{1}})

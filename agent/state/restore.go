@@ -81,10 +81,11 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	tx.dropParts()
 	tx.restore().basis.Set("", &b)
 	tx.Facts().Delete(factRecovered)
-	tx.recordProtocol(v.Protocol())
-	if c.ShortNumbers {
-		tx.recordProtocol(ShortNumbersVersion)
+	protocol := v.Protocol()
+	if formatOf(c) == formatProtocol13 {
+		protocol = max(protocol, protocol13)
 	}
+	tx.recordProtocol(protocol)
 	tx.keepCA(v)
 	tx.inheritDelays(v)
 	if c.KeepRegistrations {

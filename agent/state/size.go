@@ -62,6 +62,9 @@ func serviceSize(r *catalog.Service) int {
 	}
 	n := sizeOf[catalog.Service]() + textBytes(r.Node, r.ID, r.Name, r.Kind, r.Address, r.SocketPath) + textListSize(r.Tags) +
 		textMapSize(r.Meta) + localitySize(r.Locality) + len(r.Proxy)
+	for _, p := range r.Ports {
+		n += sizeOf[catalog.NamedPort]() + textBytes(p.Name)
+	}
 	if r.TaggedAddresses != nil {
 		n += tableBytes(len(r.TaggedAddresses), sizeOf[string]()+sizeOf[catalog.ServiceAddress]())
 	}

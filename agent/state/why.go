@@ -446,6 +446,7 @@ func diffFields(old, now *catalog.Service) []FieldChange {
 	f := appendField(nil, "Service", old.Name, now.Name)
 	f = appendField(f, "Address", old.Address, now.Address)
 	f = appendField(f, "Port", number(old.Port), number(now.Port))
+	f = appendField(f, "Ports", old.Ports.String(), now.Ports.String())
 	f = appendField(f, "SocketPath", old.SocketPath, now.SocketPath)
 	f = appendField(f, "Tags", strings.Join(old.Tags, ", "), strings.Join(now.Tags, ", "))
 	f = appendField(f, "Weights", weights(old.Weights), weights(now.Weights))

@@ -39,7 +39,7 @@ func needsProtocol13(entry []byte) bool { return len(entry) > 1 && entry[1] == f
 
 // formatOf returns the format of a command's log entry.
 func formatOf(cmd any) byte {
-	if c, ok := cmd.(*Restore); ok && c.ShortNumbers {
+	if c, ok := cmd.(*Restore); (ok && c.ShortNumbers) || carriesPorts(cmd) {
 		return formatProtocol13
 	}
 	if move, ok := cmd.(*shared.Move); ok {

@@ -30,6 +30,7 @@ func (r *Registration) Normalize() {
 		s.Weights = catalog.Weights{Passing: 1, Warning: 1}
 	}
 	s.TrimAddresses()
+	s.FillPort()
 	s.TaggedAddresses = taggedAddresses(s)
 	r.Checks = slices.Clone(r.Checks)
 	for i := range r.Checks {

@@ -110,6 +110,9 @@ func (r *Registration) ValidateService() error {
 	if err := ValidateWeights(s.Weights); err != nil && s.Weights != (catalog.Weights{}) {
 		return invalid("Invalid Weights: %v", err)
 	}
+	if err := s.CheckPorts(); err != nil {
+		return err
+	}
 	if s.SocketPath != "" && (s.Address != "" || s.Port != 0) {
 		return invalid("Invalid service: a socket path (%q) cannot be combined with an address or a port", s.SocketPath)
 	}
