@@ -12,6 +12,9 @@ import (
 // instance gets from this agent's DNS and xDS clients.
 type serviceShares struct {
 	Service string
+	// PortName repeats the parameter port. Agents without named ports ignore that parameter, and
+	// omit this field.
+	PortName string `json:",omitempty"`
 	// Zone and OnlyPassing are this agent's settings locality.zone and dns_config.only_passing.
 	Zone        string
 	OnlyPassing bool
@@ -53,14 +56,16 @@ func readShares(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	return c.sharesOf(entries, meta), nil
+	return c.sharesOf(entries, c.value("port"), meta), nil
 }
 
-func (c *call) sharesOf(entries []health.Entry, meta mvcc.Meta) *serviceShares {
-	caller := health.Caller{Zone: c.zone(), OnlyPassing: c.h.OnlyPassing != nil && c.h.OnlyPassing()}
+// sharesOf returns the shares for the callers of a named port, or of the default port if portName
+// is empty.
+func (c *call) sharesOf(entries []health.Entry, portName string, meta mvcc.Meta) *serviceShares {
+	caller := health.Caller{Port: portName, Zone: c.zone(), OnlyPassing: c.h.OnlyPassing != nil && c.h.OnlyPassing()}
 	d := health.Distribute(entries, caller)
 	out := &serviceShares{
-		Service: c.rest, Zone: caller.Zone, OnlyPassing: caller.OnlyPassing, Instances: make([]instanceShare, len(entries)),
+		Service: c.rest, PortName: portName, Zone: caller.Zone, OnlyPassing: caller.OnlyPassing, Instances: make([]instanceShare, len(entries)),
 		Notes: []string{}, Warnings: c.shareWarnings(d.First()), FailOpen: failsOpen(entries), Filtered: meta.Filtered,
 	}
 	out.Warnings = append(out.Warnings, slices.Concat(zoneWarnings(d), dualStackWarnings(d), standbyWarnings(d), haproxyWarnings(d.First()))...)
@@ -72,7 +77,7 @@ func (c *call) sharesOf(entries []health.Entry, meta mvcc.Meta) *serviceShares {
 	}
 	for i := range entries {
 		s := shares[&entries[i]]
-		address, port := dialAddress(s.Entry, c.translates(c.datacenter()))
+		address, port := dialAddress(s.Entry, portName, c.translates(c.datacenter()))
 		out.Instances[i] = instanceShare{s.Entry.Node.Name, s.Entry.Service.ID, s.Weight, s.Fraction, s.Reason, tiers[s.Reason], address, port}
 	}
 	if text := d.ZoneText(caller.Zone); text != "" {
@@ -92,10 +97,10 @@ func (c *call) sharesOf(entries []health.Entry, meta mvcc.Meta) *serviceShares {
 
 // dialAddress returns the address and port to which a caller connects. overWAN selects the
 // addresses for callers in another datacenter.
-func dialAddress(e *health.Entry, overWAN bool) (address string, port int) {
+func dialAddress(e *health.Entry, portName string, overWAN bool) (address string, port int) {
 	address = e.Published().Main
 	if !overWAN {
-		return address, e.Service.Port
+		return address, e.Service.PortNamed(portName)
 	}
 	tagged := e.Service.TaggedAddresses
 	wan := cmp.Or(tagged[tagWAN], tagged["wan_ipv4"], tagged["wan_ipv6"])
@@ -103,5 +108,5 @@ func dialAddress(e *health.Entry, overWAN bool) (address string, port int) {
 		node := e.Node.TaggedAddresses
 		address = cmp.Or(node[tagWAN], node["wan_ipv4"], node["wan_ipv6"], address)
 	}
-	return cmp.Or(wan.Address, address), cmp.Or(tagged[tagWAN].Port, e.Service.Port)
+	return cmp.Or(wan.Address, address), e.Service.WANPortNamed(portName)
 }

@@ -60,7 +60,7 @@ func TestBalancersDialTheMainAddress(t *testing.T) {
 	e := &health.Entry{Node: &catalog.Node{Address: "10.0.0.1"}, Service: &catalog.Service{
 		Port: 80, TaggedAddresses: map[string]catalog.ServiceAddress{"lan_ipv6": {Address: "fd00::1"}},
 	}}
-	if address, _ := dialAddress(e, false); address != "10.0.0.1" {
+	if address, _ := dialAddress(e, "", false); address != "10.0.0.1" {
 		t.Errorf("the address is %s, want the node's", address)
 	}
 }

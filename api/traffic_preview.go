@@ -73,7 +73,7 @@ func previewTraffic(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	before, after := c.sharesOf(old.Preview(entries), meta), c.sharesOf(next.Preview(entries), meta)
+	before, after := c.sharesOf(old.Preview(entries), "", meta), c.sharesOf(next.Preview(entries), "", meta)
 	effects := compareRules(entries, newOutcome(old, entries, before), newOutcome(next, entries, after))
 	effects.Warnings = append(effects.Warnings, labelWarnings(entries, old, next)...)
 	if meta.Filtered {

@@ -76,11 +76,11 @@ func parseReleasedName(local string, services bool) name {
 		case keyword(label) != unknownName && before == "":
 			return name{}
 		case keyword(label) != unknownName:
-			return name{keyword(label), before, locality}
+			return name{keyword(label), before, locality, ""}
 		case label == "weighted" && before != "" && keyword(before[lastLabel(before):]) == unknownName:
-			return name{weightedName, before, locality}
+			return name{weightedName, before, locality, ""}
 		case services && label[0] == '_':
-			return name{serviceName, local[:end], locality}
+			return name{serviceName, local[:end], locality, ""}
 		}
 		end = start - 1
 	}

@@ -48,7 +48,7 @@ func (d *Distribution) Narrow(entries []Entry, c Caller, accepts func(*Entry) bo
 	}
 	active := accepted(d.Active())
 	c.Reaches = func(e *Entry) bool { return active[e] }
-	out := Distribute(entries, c)
+	out := distributeAmongAll(entries, c)
 	if out.First() == nil {
 		out.Withheld = d.Withheld || slices.ContainsFunc(d.Standbys(), func(s Share) bool { return accepts(s.Entry) })
 		return out

@@ -48,8 +48,8 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	if err = cmp.Or(seen.callerErr, err); err != nil {
 		return nil, seen.meta, err
 	}
-	if out.Text == "" && x.WithholdsStandbys() {
-		out.Text = fmt.Sprintf("no active instance has an address for %s records, and standbys get no traffic while an active instance is available", out.Type)
+	if out.Text == "" {
+		out.Text = narrowedText(x)
 	}
 	if out.Text == "" && len(out.Answers) == 0 {
 		out.Text = emptyReply(out)
@@ -71,6 +71,21 @@ func completeName(name, domain string) string {
 		return name + "service." + domain
 	case slices.Contains([]string{"service", "weighted", "node", "query"}, labels[len(labels)-1]):
 		return name + domain
+	}
+	return ""
+}
+
+// narrowedText explains an empty reply to a name that has available instances, but none that is
+// active and has the wanted port or address family. It returns "" for any other reply.
+func narrowedText(x *dnsserver.Explanation) string {
+	const standbys = ", and standbys get no traffic while an active instance is available"
+	switch {
+	case x.LacksPort() && x.WithholdsStandbys():
+		return fmt.Sprintf("no active instance has a port named %q", x.Port) + standbys
+	case x.LacksPort():
+		return fmt.Sprintf("no available instance has a port named %q", x.Port)
+	case x.WithholdsStandbys():
+		return fmt.Sprintf("no active instance has an address for %s records", x.Type) + standbys
 	}
 	return ""
 }
@@ -124,6 +139,7 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		return nil
 	}
 	found := setOf(entries)
+	caller.Port = x.Port
 	weights, standby := splitAsDNS(x, entries, caller)
 	o.Datacenter = seen.options.Datacenter
 	// Use the DNS server's consistency mode, so that the explanation works without a leader
@@ -149,13 +165,15 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 	for _, own := range all {
 		entry := &own
 		s, taken := entry.Service, found[nameOf(entry)]
-		shown := &api.DNSInstance{Node: entry.Node.Name, ServiceID: s.ID, Address: cmp.Or(s.Address, entry.Node.Address), Port: s.Port, Verdict: api.Verdict{Checks: []string{}}}
+		shown := &api.DNSInstance{Node: entry.Node.Name, ServiceID: s.ID, Address: cmp.Or(s.Address, entry.Node.Address), Port: s.PortNamed(x.Port), Verdict: api.Verdict{Checks: []string{}}}
 		out.Instances = append(out.Instances, shown)
 		entry.FailOpen = entry.FailOpen && x.Query == ""
 		verdict := byDNS(entry, x.Query == "" && e.OnlyPassing())
 		switch {
 		case !visible[nameOf(entry)]:
 			shown.Reason, shown.Denied = denial, true
+		case x.Port != "" && shown.Port == 0:
+			shown.Reason = fmt.Sprintf("it has no port named %q", x.Port)
 		case entry.Drained():
 			shown.Reason = drainedText(entry)
 		case !verdict.Answered && (x.Query == "" || !taken):
@@ -189,6 +207,9 @@ func splitAsDNS(x *dnsserver.Explanation, entries []health.Entry, caller health.
 	shares := map[instance]health.Share{}
 	for entry, share := range health.Distribute(entries, caller).ByEntry() {
 		shares[nameOf(entry)] = share
+		if share.Reason == health.Unreachable {
+			standby[nameOf(entry)] = "it is a standby, and no active instance has that port"
+		}
 	}
 	for _, c := range split.Standby {
 		standby[nameOf(c.Entry)] = cmp.Or(standbyText(shares[nameOf(c.Entry)]), "other instances with this kind of address come first")

@@ -33,7 +33,7 @@ type BalancerOptions struct {
 
 // Balancer is a client-side load balancer. For each call, it selects an instance of a service at
 // random, according to the shares that [Client.Shares] returns. It recognizes host names of the
-// form [TAG.]SERVICE.service[.DATACENTER].DOMAIN, without using DNS.
+// form [TAG.]SERVICE.service[.PORT.port][.DATACENTER].DOMAIN, without using DNS.
 //
 // The balancer watches each name with a blocking query, until the name has been unused for ten
 // minutes. While the agent or the servers are down, it keeps using the last list of instances. A
@@ -89,10 +89,16 @@ func (b *Balancer) Close() {
 // Pick selects an instance of a service that has all the given tags. The caller connects to the
 // instance itself, so the balancer does not learn whether the connection succeeds.
 func (b *Balancer) Pick(ctx context.Context, service string, tags ...string) (Endpoint, error) {
+	return b.PickPort(ctx, service, "", tags...)
+}
+
+// PickPort is like [Balancer.Pick], but selects among the instances that have a port with the given
+// name, and returns that port. The empty name selects the default port.
+func (b *Balancer) PickPort(ctx context.Context, service, portName string, tags ...string) (Endpoint, error) {
 	if service == "" {
 		return Endpoint{}, errors.New("the service name is empty")
 	}
-	list, err := b.instancesOf(ctx, name{service: service, tags: strings.Join(tags, tagSeparator)})
+	list, err := b.instancesOf(ctx, name{service: service, portName: portName, tags: strings.Join(tags, tagSeparator)})
 	if err != nil {
 		return Endpoint{}, err
 	}
@@ -163,8 +169,8 @@ func (b *Balancer) try(ctx context.Context, n name, attempt func(in *instance, i
 // name is a parsed host name that selects the instances of a service. It includes an explicit port,
 // so that failures on one port of an instance do not affect its other ports.
 type name struct {
-	service, tags, datacenter string
-	port                      int
+	service, tags, datacenter, portName string
+	port                                int
 }
 
 const tagSeparator = "\x00"
@@ -181,6 +187,9 @@ func (n name) String() string {
 	text := fmt.Sprintf("service %q", n.service)
 	if n.tags != "" {
 		text += fmt.Sprintf(" with tags %q", n.tagList())
+	}
+	if n.portName != "" {
+		text += fmt.Sprintf(" with the port %q", n.portName)
 	}
 	if n.datacenter != "" {
 		text += fmt.Sprintf(" in datacenter %q", n.datacenter)
@@ -206,16 +215,23 @@ func (b *Balancer) parseName(address string) (n name, ok bool) {
 	if rest, ok := strings.CutSuffix(labels, ".dc"); ok && !strings.HasSuffix(rest, ".service") { // as in dc2.dc.consul
 		labels = rest
 	}
-	labels, keyword := cutLastLabel(labels)
-	if keyword != "service" {
-		n.datacenter = keyword
-		labels, keyword = cutLastLabel(labels)
+	// The labels before the keyword "service" are the tags and the service. Those after it have one
+	// of four forms. As in DNS, the forms without a port take precedence.
+	all := strings.Split(labels, ".")
+	for after := 0; after <= 3 && after+1 < len(all); after++ {
+		keyword := len(all) - 1 - after
+		rest := all[keyword+1:]
+		if all[keyword] != "service" || (after >= 2 && (rest[0] == "" || rest[1] != "port")) {
+			continue
+		}
+		if after >= 2 {
+			// Ignore a number in the address. Drivers append their own default number, which would
+			// replace the port that the user has named.
+			n.portName, n.port, rest = rest[0], 0, rest[2:]
+		}
+		n.datacenter = strings.Join(rest, "")
+		n.tags, n.service = strings.Join(all[:keyword-1], "."), all[keyword-1]
+		return n, n.service != ""
 	}
-	n.tags, n.service = cutLastLabel(labels)
-	return n, keyword == "service" && n.service != ""
-}
-
-func cutLastLabel(labels string) (before, last string) {
-	dot := strings.LastIndexByte(labels, '.')
-	return labels[:max(dot, 0)], labels[dot+1:]
+	return name{}, false
 }

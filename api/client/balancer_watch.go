@@ -172,6 +172,9 @@ func (b *Balancer) follow(ctx context.Context, w *watch) {
 // unless index is zero.
 func (b *Balancer) readShares(ctx context.Context, n name, token string, index uint64) (*Shares, uint64, error) {
 	r, timeout := sharesRequest(n.service, n.tagList()), queryTimeout
+	if n.portName != "" {
+		r.query.Set("port", n.portName)
+	}
 	if index > 0 {
 		r.query.Set("index", strconv.FormatUint(index, 10))
 		r.query.Set("wait", queryWait.String())
@@ -189,6 +192,9 @@ func (b *Balancer) readShares(ctx context.Context, n name, token string, index u
 	}
 	if slices.ContainsFunc(shares.Instances, func(s InstanceShare) bool { return s.Share > 0 && s.Tier == 0 }) {
 		return nil, 0, errors.New("it returns no addresses; a balancer needs Muster 0.10 or later")
+	}
+	if shares.PortName != n.portName {
+		return nil, 0, errors.New("it ignores the name of the port; named ports need Muster 0.15 or later")
 	}
 	index, err = strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64)
 	if err != nil {

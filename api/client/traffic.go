@@ -162,6 +162,8 @@ func (c *Client) PreviewTraffic(ctx context.Context, service string, edit Traffi
 // clients.
 type Shares struct {
 	Service string
+	// PortName is the name of the port that the shares are for, or empty for the default port.
+	PortName string `json:",omitempty"`
 	// Zone and OnlyPassing are the agent's settings locality.zone and dns_config.only_passing.
 	Zone        string
 	OnlyPassing bool

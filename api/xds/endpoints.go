@@ -21,13 +21,14 @@ type endpoint struct {
 // instance must be left out, because clients would reject all endpoints of the service because of
 // it.
 func Omits(e *health.Entry) string {
-	_, reason := addressOf(e)
+	_, reason := addressOf(e, "")
 	return reason
 }
 
-// addressOf returns the main IP address and the port of an instance, or the reason why it has none.
-func addressOf(e *health.Entry) (netip.AddrPort, string) {
-	switch port, p := e.Service.Port, e.Published(); {
+// addressOf returns the main IP address of an instance with the named port, or the reason why it
+// has none. The empty name selects the default port.
+func addressOf(e *health.Entry, portName string) (netip.AddrPort, string) {
+	switch port, p := e.Service.PortNamed(portName), e.Published(); {
 	case port < 1 || port > math.MaxUint16:
 		return netip.AddrPort{}, "it has no port"
 	case p.MainIP.IsValid():
@@ -40,15 +41,15 @@ func addressOf(e *health.Entry) (netip.AddrPort, string) {
 
 // endpointsOf returns the endpoints for a caller in zone. Their addresses are distinct, their
 // weights are positive and sum to at most 32 bits, and their priorities have no gaps.
-func endpointsOf(entries []health.Entry, onlyPassing bool, zone string) []endpoint {
+func endpointsOf(entries []health.Entry, onlyPassing bool, zone, portName string) []endpoint {
 	var out []endpoint
 	places := map[netip.AddrPort]int{}
-	caller := health.Caller{Zone: zone, OnlyPassing: onlyPassing, Reaches: func(e *health.Entry) bool { return Omits(e) == "" }}
+	caller := health.Caller{Zone: zone, Port: portName, OnlyPassing: onlyPassing, Reaches: func(e *health.Entry) bool { return Omits(e) == "" }}
 	priority := uint32(0)
 	for _, tier := range health.Distribute(entries, caller).Tiers {
 		before := len(out)
 		for _, s := range tier {
-			address, _ := addressOf(s.Entry)
+			address, _ := addressOf(s.Entry, portName)
 			e := endpoint{address, strings.ToValidUTF8(s.Entry.Zone(), "?"), priority, uint64(max(s.Weight, 1))}
 			switch at, duplicate := places[address]; {
 			case !duplicate:

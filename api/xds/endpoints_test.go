@@ -25,7 +25,7 @@ func TestAssignments(t *testing.T) {
 	tagged.Service.TaggedAddresses = map[string]catalog.ServiceAddress{"lan_ipv4": {Address: "10.0.0.7"}}
 	additional := entry("", 6, 1, "")
 	additional.Service.TaggedAddresses = map[string]catalog.ServiceAddress{"lan_ipv6": {Address: "fd00::6"}}
-	if got, _ := addressOf(&additional); got.String() != "10.0.0.1:6" {
+	if got, _ := addressOf(&additional, ""); got.String() != "10.0.0.1:6" {
 		t.Errorf("an instance with an additional address is at %v, want its node's address", got)
 	}
 	for _, tt := range []struct {
@@ -44,7 +44,7 @@ func TestAssignments(t *testing.T) {
 		{"unusable in the caller's zone", "b", "0/a/1=1[1]", entries{entry("", 1, 1, "a"), entry("host", 2, 1, "b")}},
 	} {
 		var a eds.ClusterLoadAssignment
-		if err := encodeAssignment("web", plain, endpointsOf(tt.entries, false, tt.caller)).UnmarshalTo(&a); err != nil {
+		if err := encodeAssignment("web", plain, endpointsOf(tt.entries, false, tt.caller, "")).UnmarshalTo(&a); err != nil {
 			t.Fatal(err)
 		}
 		if got := xdstest.Describe(t, &a); got != tt.want {
@@ -67,7 +67,7 @@ func TestDialects(t *testing.T) {
 		{"gRPC Go", "", "", nil},
 	} {
 		var a eds.ClusterLoadAssignment
-		if err := encodeAssignment("web", dialectOf(tt.userAgent), endpointsOf(tt.entries, false, tt.zone)).UnmarshalTo(&a); err != nil {
+		if err := encodeAssignment("web", dialectOf(tt.userAgent), endpointsOf(tt.entries, false, tt.zone, "")).UnmarshalTo(&a); err != nil {
 			t.Fatal(err)
 		}
 		if got := xdstest.Describe(t, &a); got != tt.want {
@@ -78,7 +78,7 @@ func TestDialects(t *testing.T) {
 
 func TestWeightsFit32Bits(t *testing.T) {
 	entries := append(slices.Repeat([]health.Entry{entry("", 1, catalog.MaxWeight, "")}, 70_000), entry("", 2, 1, ""))
-	if got := endpointsOf(entries, false, ""); len(got) != 2 || got[1].weight != 1 || got[0].weight >= math.MaxUint32 || got[0].weight < 1<<30 {
+	if got := endpointsOf(entries, false, "", ""); len(got) != 2 || got[1].weight != 1 || got[0].weight >= math.MaxUint32 || got[0].weight < 1<<30 {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -149,6 +149,7 @@ func (all *feeds) watchSettings(ctx context.Context) {
 // reads fail it publishes nothing, so clients keep their endpoints.
 func (all *feeds) follow(ctx context.Context, f *feed) {
 	q := queryOf(f.key.name)
+	_, portName := cutPort(f.key.name)
 	if q.Service == "" { // a query without a service would select all services
 		all.publish(f, &update{assignment: encodeAssignment(f.key.name, f.key.dialect, nil)})
 		return
@@ -175,7 +176,7 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 			backoff.Sleep(ctx, retryDelay)
 		default:
 			o.Index, o.Wait, generation = meta.Index, queryWait, meta.Generation
-			found := endpointsOf(entries, settings.OnlyPassing, f.key.zone)
+			found := endpointsOf(entries, settings.OnlyPassing, f.key.zone, portName)
 			all.publish(f, &update{assignment: encodeAssignment(f.key.name, f.key.dialect, found), version: consumer.VersionOf(meta), filtered: meta.Filtered})
 		}
 	}
@@ -208,7 +209,7 @@ func (all *feeds) read(ctx context.Context, o mvcc.ReadOptions, published mvcc.G
 		return value.([]health.Entry), confirmed, nil
 	}
 	// Without a leader, a new client is better off with old endpoints than with none.
-	if o.Index == 0 && mvcc.CodeOf(err) != mvcc.Denied && len(endpointsOf(entries, false, "")) > 0 {
+	if o.Index == 0 && mvcc.CodeOf(err) != mvcc.Denied && len(endpointsOf(entries, false, "", "")) > 0 {
 		return entries, meta, nil
 	}
 	return nil, meta, err
@@ -221,12 +222,25 @@ func (f *feed) interruptible(ctx context.Context) (context.Context, context.Canc
 	return ctx, cancel
 }
 
-// queryOf returns the query for a resource name, which is SERVICE or TAG.SERVICE.
+// queryOf returns the query for a resource name, which is [TAG.]SERVICE[.service.PORT.port].
 func queryOf(name string) *health.ServiceQuery {
+	name, _ = cutPort(name)
 	dot := strings.LastIndexByte(name, '.')
 	q := &health.ServiceQuery{Service: name[dot+1:]}
 	if dot > 0 {
 		q.Tags = []string{name[:dot]}
 	}
 	return q
+}
+
+// cutPort splits a resource name that ends in ".service.PORT.port". Any other name selects the
+// default port, and is returned whole.
+func cutPort(name string) (rest, portName string) {
+	const keyword = ".service."
+	before, found := strings.CutSuffix(name, ".port")
+	at := strings.LastIndex(before, keyword)
+	if !found || at < 1 || at+len(keyword) == len(before) {
+		return name, ""
+	}
+	return before[:at], before[at+len(keyword):]
 }
