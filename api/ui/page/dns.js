@@ -69,3 +69,23 @@ export function DNSNames({ service }) {
   };
   return html`<div class="dns"><${Facts} of=${[['DNS name', fact('service')], ['Weighted name', fact('weighted')]]} /></div>`;
 }
+
+// portName returns the DNS name that selects a named port of a service, or false if there is none.
+// A port that is named like a keyword, or like the service in an RFC 2782 name, needs the datacenter
+// in the name.
+function portName(service, port, datacenter, domain) {
+  const isAmbiguous = keywords.includes(port.toLowerCase()) || port.startsWith('_');
+  const locality = remote || (isAmbiguous && datacenter);
+  const name = [service, 'service', port, 'port', locality, domain].filter(Boolean).join('.');
+  const reachable = locality ? isLabel(locality) && !keywords.includes(locality.toLowerCase()) : !isAmbiguous;
+  return isLabel(service) && isLabel(port) && reachable && name.length <= longestName && name;
+}
+
+// NamedPorts lists the named ports of an instance, each with the DNS name that selects it.
+export function NamedPorts({ service, ports, datacenter }) {
+  const { value: domain } = useRead('the DNS domain', undefined, readDomain);
+  return html`<ul class="ports">${ports.map((p) => {
+    const name = domain && portName(service, p.Name, datacenter, domain);
+    return html`<li key=${p.Name}><b>${p.Name}</b> ${p.Port}${p.Default && html` <span class="quiet">(default)</span>`} ${name && html`<${Copyable} text=${name} />`}</li>`;
+  })}</ul>`;
+}

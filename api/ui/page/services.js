@@ -3,7 +3,7 @@
 import { isLoggedOut, name as escape } from './agent.js';
 import { Drain, useDrainVersion } from './drains.js';
 import { Consumers } from './consumers.js';
-import { DNSNames } from './dns.js';
+import { DNSNames, NamedPorts } from './dns.js';
 import { Exclusion, Failure, useFailingSince } from './failures.js';
 import { Health, byHealth, byStatus, checkStatus, order, statusOf, statusPhrase } from './health.js';
 import { html, useEffect, useMemo, useState } from './html.js';
@@ -135,6 +135,7 @@ function Instance({ entry: { Node, Service: s, Checks }, policy, index }) {
     <${Checked} checks=${Checks} />
     <${Facts} of=${[
     ['Node', html`<a href=${link('nodes', Node.Node)}>${Node.Node}</a> ${isShared(Node) && html`<${SharedBadge} />`}`],
+    ['Ports', s.Ports && html`<${NamedPorts} service=${s.Service} ports=${s.Ports} datacenter=${Node.Datacenter} />`],
     ['Tags', codes(s.Tags)],
     ['Metadata', pairs(s.Meta)],
     ['Weights', hasOwnWeights(policy) && s.Weights && `${s.Weights.Passing} passing, ${s.Weights.Warning} warning`],

@@ -148,14 +148,21 @@ func (r *instancesRunner) fetch(service string, parameters url.Values) ([]json.R
 }
 
 func printInstances(w io.Writer, instances []json.RawMessage) error {
-	rows := [][]string{{"Node", "ID", "Address", "Status", "Weight", "Tags"}}
+	rows := [][]string{{"Node", "ID", "Address", "Status", "Weight", "Tags", "Ports"}}
+	hasPorts := false
 	for _, raw := range instances {
 		var in listedInstance
 		if err := json.Unmarshal(raw, &in); err != nil {
 			return fmt.Errorf("cannot decode the response: %w", err)
 		}
 		status, weight := in.statusAndWeight()
-		rows = append(rows, []string{in.Node.Node, in.Service.ID, in.address(), status, strconv.Itoa(weight), strings.Join(in.Service.Tags, ",")})
+		rows = append(rows, []string{in.Node.Node, in.Service.ID, in.address(), status, strconv.Itoa(weight), strings.Join(in.Service.Tags, ","), portsText(in.Service.Ports)})
+		hasPorts = hasPorts || len(in.Service.Ports) > 0
+	}
+	if !hasPorts {
+		for i, row := range rows {
+			rows[i] = row[:len(row)-1]
+		}
 	}
 	cli.PrintTable(w, rows, cli.TableGap)
 	return nil

@@ -60,6 +60,9 @@ func newRegistration(definition check.Registration) (registration, error) {
 		},
 		token: definition.Token,
 	}
+	for _, p := range service.Ports {
+		r.Ports = append(r.Ports, api.ServicePort(p))
+	}
 	if len(service.TaggedAddresses) > 0 {
 		r.TaggedAddresses = make(map[string]api.ServiceAddress, len(service.TaggedAddresses))
 	}

@@ -48,6 +48,9 @@ func reportReplacement(w io.Writer, previous *api.AgentService, r *registration)
 	if previous.Port != r.Port {
 		changes = append(changes, fmt.Sprintf("the port from %d to %d", previous.Port, r.Port))
 	}
+	if before, after := portsText(previous.Ports), portsText(r.Ports); before != after {
+		changes = append(changes, fmt.Sprintf("the named ports from %q to %q", before, after))
+	}
 	// With EnableTagOverride, other clients may change the tags in the catalog. The tags can then
 	// differ even though the definition is unchanged.
 	isOverridden := previous.EnableTagOverride && r.EnableTagOverride

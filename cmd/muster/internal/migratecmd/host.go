@@ -55,6 +55,7 @@ func (all hosts) addService(s catalog.Service) {
 	if h := all[strings.ToLower(s.Node)]; h != nil {
 		s.Node, s.Proxy, s.CreateIndex, s.ModifyIndex = "", nil, 0, 0
 		s.TrimAddresses()
+		s.FillPort()
 		s.Meta, s.TaggedAddresses = nilIfEmpty(s.Meta), nilIfEmpty(s.TaggedAddresses)
 		if s.Weights.Passing <= 0 { // apply the defaults that a registration would store
 			s.Weights = catalog.Weights{Passing: 1, Warning: max(s.Weights.Warning, 1)}
@@ -94,7 +95,11 @@ func (h *host) mirror(origin string) (copied *host, mesh []string) {
 		if s.Kind != "" {
 			mesh = append(mesh, id)
 		} else if !strings.EqualFold(s.Name, catalog.ServerService) {
-			copied.services[id] = s
+			instance := *s
+			if origin == migration.FromMuster { // write back only the default port, which every Consul understands
+				instance.Ports = nil
+			}
+			copied.services[id] = &instance
 		}
 	}
 	for id, c := range h.checks {
