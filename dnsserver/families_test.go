@@ -208,3 +208,21 @@ func TestSecondAddressesCostNoServiceRecord(t *testing.T) {
 		}
 	}
 }
+
+// A client without EDNS gets three answers at most, and three records with long IPv6 targets still
+// exceed its 512 bytes. The reply is then shortened twice.
+func TestServiceRecordsAboveBothLimits(t *testing.T) {
+	var entries []health.Entry
+	for n := 1; n <= 6; n++ {
+		entries = append(entries, instance(dualStackNode(n, tagIPv4), catalog.Service{Name: "web", Port: 1, Address: fmt.Sprint("2001:db8::a", n)}))
+	}
+	reply := newServer(t, lookupIn(entries)).Answer(t.Context(), question("web.service.consul", "SRV"), UDP)
+	if reply.Rcode != dns.RcodeSuccess || len(reply.Answer) == 0 || len(reply.Extra) != len(reply.Answer) {
+		t.Fatalf("want one address for each answer, got\n%v", reply)
+	}
+	for i, rr := range reply.Answer {
+		if target := rr.(*dns.SRV).Target; reply.Extra[i].Header().Name != target {
+			t.Errorf("the address of %s is %v", target, reply.Extra[i])
+		}
+	}
+}
