@@ -94,7 +94,8 @@ func (g *Guard) Check(ctx context.Context, id string) error {
 		return !v.silent && !v.stopping && (v.status == gossip.Alive || departing[v.id] || target.silent)
 	}
 	for _, v := range others {
-		if v.status == gossip.Left && !v.silent && !hasQuorum(others, mayCount) {
+		hasLeft := v.status == gossip.Leaving || v.status == gossip.Left
+		if hasLeft && !v.silent && !hasQuorum(others, mayCount) {
 			departing[v.id] = g.departing(ctx, v.id)
 		}
 	}

@@ -129,6 +129,7 @@ func TestCheck(t *testing.T) {
 		{"a new leader knows of a failure", "b", []server{unheard(healthy), unheard(dead)}, "(id c) has the status failed"},
 
 		{"two leave at once", "b", []server{leaving, leaving}, ""},
+		{"the other has only begun to leave", "b", []server{leaving, {status: gossip.Leaving, departing: true}}, ""},
 		{"a departing voter has failed", "b", []server{leaving, {status: gossip.Failed, departing: true}}, "(id c) has the status failed"},
 		{"a dead server beside a blocked voter", "b", []server{dead, blocked}, ""},
 		{"the same at a new leader", "b", []server{unheard(dead), blocked}, ""},
