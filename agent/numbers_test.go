@@ -95,9 +95,14 @@ func TestRestoreWithAnAbsentServerHasShortNumbers(t *testing.T) {
 }
 
 func TestNumbersAfterARecoveryFromAServer(t *testing.T) {
-	for name, c := range map[string]struct{ version, digits int }{
-		"all servers were upgraded": {state.ProtocolVersion, 13},
-		"a server was rolled back":  {state.BaseVersion, 16},
+	for name, c := range map[string]struct {
+		version, digits int
+		stops           bool // whether the other follower is down for a while at the end
+	}{
+		"all servers were upgraded":  {state.ProtocolVersion, 13, false},
+		"an upgraded server is down": {state.ProtocolVersion, 13, true},
+		"a server was rolled back":   {state.BaseVersion, 16, false},
+		"an older server is down":    {state.BaseVersion, 16, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.Virtual(t, func(t *testing.T) {
@@ -107,9 +112,15 @@ func TestNumbersAfterARecoveryFromAServer(t *testing.T) {
 					return []agenttest.Option{agenttest.OnDisk(dirs[name])}
 				}))
 				survivor, other := cluster.Followers()[0], cluster.Followers()[1]
-				advertise(t, other, c.version)
 				integration.AwaitResponse(t, cluster.Leader(), "POST /v1/operator/raft/transfer-leader?id="+survivor.NodeID(), http.StatusOK, "")
 				time.Sleep(10 * time.Second)
+				advertise(t, other, c.version) // in the same term
+				if c.stops {
+					if err := other.Stop(); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(time.Minute)
+				}
 				peers := fmt.Appendf(nil, `[{"id": %q}]`, survivor.NodeID())
 				for _, s := range append(cluster.Followers(), survivor) {
 					if err := s.Stop(); err != nil {

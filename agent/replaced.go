@@ -108,12 +108,14 @@ func newRecoveryMonitor(p *process, n *identity, g *gossipLayer, s *raftLayer, i
 			_, known := s.node.Leader()
 			return known
 		},
-		UpgradedTerm: func() uint64 {
-			// The data of an unfinished recovery has not been written by this release yet.
-			if g.machine.View().Recovered() || !g.versions.MayPropose(state.ShortNumbersVersion) {
-				return 0
+		UpgradedTerm: func() (term uint64, known bool) {
+			switch {
+			case g.machine.View().Recovered(): // the recovery has yet to read the record
+				return 0, false
+			case g.versions.Require(state.ShortNumbersVersion) != nil:
+				return 0, true
 			}
-			return s.node.Stats().Term
+			return s.node.Stats().Term, true
 		},
 		Voters: func() (ids []string) {
 			for _, peer := range s.node.Peers() {

@@ -39,9 +39,10 @@ type Monitor struct {
 	// voters in its Raft configuration.
 	HasLeader func() bool
 	Voters    func() []string
-	// UpgradedTerm returns the current Raft term if all live servers support short numbers, and zero
-	// otherwise; see [Dir.RecordUpgraded]. It may be nil.
-	UpgradedTerm func() uint64
+	// UpgradedTerm returns the current Raft term if all servers support short numbers, and zero
+	// otherwise; see [Dir.RecordUpgraded]. If known is false, the record must be left as it is.
+	// UpgradedTerm may be nil.
+	UpgradedTerm func() (term uint64, known bool)
 	// Status requests the status of a server of this cluster. StatusOf does the same for a server
 	// of another cluster.
 	Status   StatusFunc

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"math"
 	"os"
 
 	"github.com/muster-sd/muster/agent/backoff"
@@ -16,12 +17,13 @@ import (
 //
 // The replicated state cannot hold this fact, or the cluster could not return to the older release.
 type upgraded struct {
-	// Term is the last Raft term in which all live servers supported short numbers. A rollback
-	// restarts the leader, so the log then ends in a later term, and the record is void.
+	// Term is the last Raft term in which all servers supported short numbers. If this server is
+	// rolled back, its release does not update the record. The log then soon ends in a later term,
+	// which makes the record void.
 	Term uint64
 }
 
-// RecordUpgraded records that all live servers support short numbers in the given Raft term.
+// RecordUpgraded records that all servers support short numbers in the given Raft term.
 func (d Dir) RecordUpgraded(term uint64) error { return d.write(upgradedFile, upgraded{term}) }
 
 // DiscardVoidUpgrade removes the record of [Dir.RecordUpgraded] if the log ends in a later term. A
@@ -40,16 +42,22 @@ func (d Dir) DiscardVoidUpgrade(lastTerm uint64) error {
 // Upgraded reports whether the recovery that has begun may continue with short numbers.
 func (d Dir) Upgraded() bool { return d.read(upgradedFile, new(upgraded)) == nil }
 
-// recordUpgrade calls [Dir.RecordUpgraded] once for each term that has a leader.
+// recordUpgrade keeps the record of [Dir.RecordUpgraded] up to date while the server has a leader.
+// After an error, it tries again at the next tick.
 func (m *Monitor) recordUpgrade(ctx context.Context) {
-	var recorded uint64
+	recorded := uint64(math.MaxUint64) // no term, because an earlier process may have left a record
 	for m.UpgradedTerm != nil && backoff.Sleep(ctx, tick) {
-		term := m.UpgradedTerm()
-		if term <= recorded || !m.HasLeader() {
+		term, known := m.UpgradedTerm()
+		if !known || term == recorded || !m.HasLeader() {
 			continue
 		}
-		// After an error, the next tick tries again. Without the record, a recovery is still safe.
-		if err := m.Dir.RecordUpgraded(term); err == nil {
+		var err error
+		if term == 0 {
+			err = m.Dir.DiscardVoidUpgrade(math.MaxUint64)
+		} else {
+			err = m.Dir.RecordUpgraded(term)
+		}
+		if err == nil {
 			recorded = term
 		}
 	}
