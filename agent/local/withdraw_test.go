@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -94,4 +95,23 @@ func TestRejectedNodeCheckWithholdsInstances(t *testing.T) {
 		update(t, r, "disk", health.Passing, "")
 		expectWrites(t, "the check passes", cat, "+a,a=critical +b")
 	})
+}
+
+// A rejected registration must not leave a wrong named port in the catalog. An added port misleads
+// nobody.
+func TestNamedPortsThatHaveMoved(t *testing.T) {
+	http, grpc := catalog.NamedPort{Name: "http", Port: 80, Default: true}, catalog.NamedPort{Name: "grpc", Port: 90}
+	for name, c := range map[string]struct {
+		old, next catalog.Ports
+		moved     bool
+	}{
+		"added":      {nil, catalog.Ports{http, grpc}, false},
+		"reordered":  {catalog.Ports{grpc, http}, catalog.Ports{http, grpc}, false},
+		"removed":    {catalog.Ports{http, grpc}, catalog.Ports{http}, true},
+		"renumbered": {catalog.Ports{http, grpc}, catalog.Ports{http, {Name: "grpc", Port: 91}}, true},
+	} {
+		if got := hasMoved(&catalog.Service{Port: 80, Ports: c.old}, &catalog.Service{Port: 80, Ports: c.next}); got != c.moved {
+			t.Errorf("%s: hasMoved returns %t", name, got)
+		}
+	}
 }

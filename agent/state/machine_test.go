@@ -54,6 +54,9 @@ func randomCommand(r *rand.Rand) any {
 		}}
 		if r.IntN(3) > 0 {
 			reg.Service = &catalog.Service{ID: service, Name: fmt.Sprintf("web%d", r.IntN(3)), Port: r.IntN(2), Meta: map[string]string{"a": "b", "c": "d"}}
+			if reg.Service.Port == 1 && reg.SkipNodeUpdate {
+				reg.Service.Ports = catalog.Ports{{Name: "http", Port: 1, Default: true}, {Name: node, Port: 2}}
+			}
 		}
 		for range r.IntN(3) {
 			owner := ""

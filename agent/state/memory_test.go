@@ -65,7 +65,7 @@ var generatedRows = map[string]func(rowShape) any{
 	"KVLockDelay": func(s rowShape) any { return &kv.Delay{Key: s.id + s.text} },
 	"Node":        func(s rowShape) any { return &catalog.Node{Name: s.id, Address: s.text, Meta: s.pairs} },
 	"Service": func(s rowShape) any {
-		return &catalog.Service{Node: "node", ID: s.id, Name: "web", Tags: s.list, Meta: s.pairs, Proxy: s.data}
+		return &catalog.Service{Node: "node", ID: s.id, Name: "web", Tags: s.list, Meta: s.pairs, Proxy: s.data, Ports: append(catalog.Ports(nil), somePorts...)}
 	},
 	"CatalogMark": func(s rowShape) any { return &catalog.Mark{Name: "service/" + s.id + s.text} },
 	"NodeSync":    func(s rowShape) any { return &nodeSync{Node: s.id} },

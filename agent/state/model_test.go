@@ -434,6 +434,9 @@ func (w *world) commandFor(r *rand.Rand) any {
 		reg := &health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: node, Address: "10.0.0.1"}}}
 		if r.IntN(2) == 0 {
 			reg.Service = &catalog.Service{ID: anyOf(r, "s1 s2"), Name: anyOf(r, "web db")}
+			if reg.Service.ID == "s2" && reg.Service.Name == "db" {
+				reg.Service.Ports = somePorts
+			}
 		}
 		if r.IntN(3) > 0 {
 			reg.Checks = []health.Check{w.checkFor(r, node)}

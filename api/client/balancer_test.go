@@ -99,22 +99,28 @@ func serving(id string, share float64) InstanceShare {
 func TestParseName(t *testing.T) {
 	b := new(Client).Balancer(BalancerOptions{})
 	for address, want := range map[string]name{
-		"web.service.consul":           {service: "web"},
-		"WEB.Service.Consul.:8080":     {service: "web", port: 8080},
-		"web.service.consul:0":         {service: "web"},
-		"v1.2.web.service.dc2.consul":  {service: "web", tags: "v1.2", datacenter: "dc2"},
-		"web.service.dc2.dc.consul":    {service: "web", datacenter: "dc2"},
-		"web.service.dc.consul":        {service: "web", datacenter: "dc"},
-		"service.service.consul":       {service: "service"},
-		"service.consul":               {},
-		"n1.node.consul":               {},
-		"web.weighted.consul":          {},
-		"web.service.a.b.consul":       {},
-		"web.service.consul.test":      {},
-		"web.service.notconsul":        {},
-		"web.service.consul:65536":     {},
-		"[::1]:80":                     {},
-		"/run/web.service.consul.sock": {},
+		"web.service.consul":                          {service: "web"},
+		"WEB.Service.Consul.:8080":                    {service: "web", port: 8080},
+		"web.service.consul:0":                        {service: "web"},
+		"v1.2.web.service.dc2.consul":                 {service: "web", tags: "v1.2", datacenter: "dc2"},
+		"web.service.dc2.dc.consul":                   {service: "web", datacenter: "dc2"},
+		"web.service.dc.consul":                       {service: "web", datacenter: "dc"},
+		"service.service.consul":                      {service: "service"},
+		"web.service.grpc.port.consul":                {service: "web", portName: "grpc"},
+		"v2.web.service.grpc.port.dc2.dc.consul:5432": {service: "web", tags: "v2", portName: "grpc", datacenter: "dc2"},
+		"web.service.port.port.dc2.consul":            {service: "web", portName: "port", datacenter: "dc2"},
+		"web.service.port.consul":                     {service: "web", datacenter: "port"},
+		"web.service.service.port.consul":             {service: "service", tags: "web", datacenter: "port"},
+		"web.service..port.consul":                    {},
+		"service.consul":                              {},
+		"n1.node.consul":                              {},
+		"web.weighted.consul":                         {},
+		"web.service.a.b.consul":                      {},
+		"web.service.consul.test":                     {},
+		"web.service.notconsul":                       {},
+		"web.service.consul:65536":                    {},
+		"[::1]:80":                                    {},
+		"/run/web.service.consul.sock":                {},
 	} {
 		got, ok := b.parseName(address)
 		if ok != (want != name{}) || ok && got != want {
@@ -124,6 +130,22 @@ func TestParseName(t *testing.T) {
 	other := new(Client).Balancer(BalancerOptions{Domain: "SD.example."})
 	if _, ok := other.parseName("web.service.sd.example"); !ok {
 		t.Error("the configured domain is not recognized")
+	}
+}
+
+// An agent of an earlier release ignores the name of the port, and would return the default port.
+func TestPickPortNeedsTheAgentsConfirmation(t *testing.T) {
+	for confirmed, want := range map[string]string{"": "named ports need Muster 0.15", "grpc": "<nil>"} {
+		synctest.Test(t, func(t *testing.T) {
+			b, a := newFake(t, serving("a", 1))
+			a.change(func() { a.shares.PortName = confirmed })
+			if _, err := b.PickPort(t.Context(), "web", "grpc"); !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("with the port %q in the response, the error is %v", confirmed, err)
+			}
+			if requests := a.takeRequests(); !strings.Contains(requests[0], "port=grpc") {
+				t.Errorf("the requests are %q", requests)
+			}
+		})
 	}
 }
 

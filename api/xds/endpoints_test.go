@@ -82,3 +82,19 @@ func TestWeightsFit32Bits(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+func TestResourceNamesWithAPort(t *testing.T) {
+	for name, want := range map[string][2]string{
+		"web":                      {"web", ""},
+		"v2.web.service.grpc.port": {"v2.web", "grpc"},
+		"web.service.a.b.port":     {"web", "a.b"},
+		"v2.port":                  {"v2.port", ""},
+		"web.service.grpc":         {"web.service.grpc", ""},
+		"web.service..port":        {"web.service..port", ""},
+		".service.grpc.port":       {".service.grpc.port", ""},
+	} {
+		if rest, port := cutPort(name); [2]string{rest, port} != want {
+			t.Errorf("%s: got %q and %q, want %q", name, rest, port, want)
+		}
+	}
+}

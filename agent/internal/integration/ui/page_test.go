@@ -34,6 +34,7 @@ func TestPage(t *testing.T) {
 	t.Run("overview", func(t *testing.T) { readOverview(t, b) })
 	t.Run("details", func(t *testing.T) { readDetails(t, b) })
 	b.run(t, "DNS names", func(t *testing.T) { copyDNSNames(t, b) })
+	b.run(t, "named ports", func(t *testing.T) { showNamedPorts(t, b) })
 	b.run(t, "DNS disabled", func(t *testing.T) { hideDNSNames(t, b) })
 	b.run(t, "instance links", func(t *testing.T) { linkInstances(t, b) })
 	b.run(t, "unknown status", func(t *testing.T) { readUnknownStatus(t, b) })

@@ -90,6 +90,25 @@ func copyDNSNames(t *testing.T, b *browser) {
 	b.eval(`sessionStorage.clear()`)
 }
 
+// showNamedPorts reads the ports of an instance, and resolves the DNS names that the page offers.
+func showNamedPorts(t *testing.T, b *browser) {
+	a := agenttest.Start(t, agenttest.HCL(`ui_config { enabled = true }`))
+	a.Put(t, "/v1/agent/service/register", fmt.Sprintf(`{"Name": "web", "Ports": [{"Name": "http", "Port": 80, "Default": true},
+		{"Name": "query", "Port": 81}, {"Name": "_x", "Port": 82}, {"Name": %q, "Port": 83}]}`, markup))
+	b.load(a.URL("/ui/#/services/web"))
+	defer b.load("about:blank")
+	b.until(`one('.ports li', 'http 80 (default)') && one('.ports li', '<img') && !one('img')`)
+	names := []string{"web.service.http.port.consul", "web.service.query.port.dc1.consul", "web.service._x.port.dc1.consul"}
+	b.expectTexts(".ports code", names...)
+	b.call("Page.bringToFront", nil)
+	b.click(".ports button", names[0])
+	b.until(fmt.Sprintf(`one('.ports button', %q)`, "Copied "+names[0]))
+	b.expectNoOverflow()
+	for i, name := range names {
+		integration.ExpectWeights(t, a, integration.PortWeights{80 + i: 1}, name+".")
+	}
+}
+
 // hideDNSNames checks that an agent without DNS shows no names. A proxy simulates that agent,
 // because the test agents always have a DNS listener.
 func hideDNSNames(t *testing.T, b *browser) {

@@ -135,8 +135,9 @@ func TestUpgrade(t *testing.T) {
 					u.finish(t)
 				})
 			}
-			if from == all[len(all)-1] {
+			if from.version == "0.14.0" { // the last release without protocol 13
 				repeatUpgrade(t, "second restore", busy, func(t *testing.T, _ uint64) { restoreAcrossUpgrade(t, released) })
+				repeatUpgrade(t, "named ports", busy, func(t *testing.T, _ uint64) { upgradeWithNamedPorts(t, released) })
 			}
 			if from.protocol9 {
 				repeatUpgrade(t, "shared node", busy, func(t *testing.T, _ uint64) { upgradeSharedNode(t, released) })

@@ -141,6 +141,15 @@ type haproxy struct {
 // process is killed when the test ends.
 func startHAProxy(t *testing.T, program string, dnsPort int) *haproxy {
 	t.Helper()
+	return startHAProxyFor(t, program, dnsPort, sampleSRVName)
+}
+
+// sampleSRVName is the name from which the sample configuration takes its servers.
+const sampleSRVName = "_web._tcp.weighted.consul"
+
+// startHAProxyFor is like startHAProxy, but takes the servers from the SRV records of another name.
+func startHAProxyFor(t *testing.T, program string, dnsPort int, name string) *haproxy {
+	t.Helper()
 	sample, err := os.ReadFile(sourceTop + "/configs/haproxy.cfg")
 	if err != nil {
 		t.Fatal(err)
@@ -148,6 +157,7 @@ func startHAProxy(t *testing.T, program string, dnsPort int) *haproxy {
 	p := &haproxy{address: fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP), client: &http.Client{Timeout: settleLimit}}
 	text := replaceOnce(t, string(sample), "nameserver local 127.0.0.1:8600", fmt.Sprintf("nameserver local 127.0.0.1:%d", dnsPort))
 	text = replaceOnce(t, text, "bind 127.0.0.1:8080", "bind "+p.address)
+	text = replaceOnce(t, text, sampleSRVName+" resolvers", name+" resolvers")
 	runProgram(t, program, text, "-db", "-f", "")
 	t.Cleanup(p.client.CloseIdleConnections)
 	return p
