@@ -27,6 +27,18 @@ func TestRemedies(t *testing.T) {
 	}
 }
 
+func TestRemedyOfAnUntrustedCAKeepsVerification(t *testing.T) {
+	got := Of(&Check{Check: health.Check{Type: "http", Output: "x509: certificate signed by unknown authority"}})
+	for _, want := range []string{"trust store", "SSL_CERT_FILE", "enable_agent_tls_for_checks"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q does not name %s", got, want)
+		}
+	}
+	if strings.Contains(got, "tls_skip_verify") {
+		t.Errorf("%q suggests turning verification off", got)
+	}
+}
+
 func TestRemedyOfAMethodInLowerCase(t *testing.T) {
 	for output, want := range map[string]string{
 		"HTTP get http://a/: 400 Bad Request":                               `method "get" is not in upper case`,
