@@ -18,9 +18,8 @@ var optionalProgram = regexp.MustCompile(`\b(curl|dig)\b`)
 var dependsOnCurl = map[string][]string{
 	"README.md":           {"dig ", "bin/muster traffic "},
 	"checks.md":           {"dig @127.0.0.1 -p 8600 worker."},
-	"consumers.md":        {"bin/muster consumers "},
 	"datacenters.md":      {"dig "},
-	"deployments.md":      {"bin/muster drain ", "bin/muster undrain "},
+	"deployments.md":      {"bin/muster drain ", "bin/muster undrain ", "bin/muster consumers "},
 	"getting-started.md":  {"dig ", "bin/muster traffic ", "bin/muster why ", "bin/muster status"},
 	"kv.md":               {"bin/muster kv get -keys ", "bin/muster kv get -recurse ", "bin/muster kv get app/db/port", "bin/muster kv get app/color"},
 	"prepared-queries.md": {"dig "},
