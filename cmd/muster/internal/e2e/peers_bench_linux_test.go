@@ -155,6 +155,10 @@ func etcdServers(b *testing.B, n int) *contestant {
 
 // BenchmarkWritesBesideEtcd compares Muster with etcd while 64 clients write values of 256 bytes.
 // Both systems acknowledge a write only when it is on the disks of a quorum of servers.
+//
+// The clients are spread over the servers. The CPU time is per request, is summed over all servers,
+// and excludes the clients. [compare] reports the median of the measured ratios, which can differ
+// from the ratio of the median times.
 func BenchmarkWritesBesideEtcd(b *testing.B) {
 	for _, servers := range []int{1, 3} {
 		b.Run(fmt.Sprintf("servers=%d", servers), func(b *testing.B) {

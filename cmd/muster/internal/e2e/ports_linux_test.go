@@ -210,6 +210,8 @@ func awaitBody(t *testing.T, url, want string) {
 // BenchmarkCrash measures how long a killed application stays in another client agent's DNS, and
 // how long a restarted application takes to return. The ratios compare the medians with half the
 // check interval, which is the best median that periodic checks alone can achieve.
+//
+// The cluster has three servers with default settings, and the check's interval is 10 seconds.
 func BenchmarkCrash(b *testing.B) {
 	const interval = 10 * time.Second
 	c := proctest.NewCluster(b, 3, 2, "")

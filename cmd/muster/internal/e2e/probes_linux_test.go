@@ -230,6 +230,12 @@ func BenchmarkProbing(b *testing.B) {
 
 // BenchmarkProbeFalseAlarms compares the time that healthy instances are critical at an agent that probes them, and at one
 // that does not. The loss is 2% in each direction. Each iteration takes a minute.
+//
+// In a stall, which happens about once in 40 seconds, the application accepts no connection and its
+// listen backlog is full. Probes could cause more false alarms, because a failed probe makes the
+// agent run the check early, and each extra run can fail. But probes also notice sooner that the
+// instance responds again. In the measurements so far, they never increased the time for which an
+// instance was critical. Run it as root under "unshare --net", with -benchtime 4x -timeout 30m.
 func BenchmarkProbeFalseAlarms(b *testing.B) {
 	const apps = 50
 	for _, fault := range []struct {

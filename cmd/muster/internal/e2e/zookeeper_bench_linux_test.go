@@ -31,6 +31,9 @@ type znodeLoad struct {
 
 // BenchmarkBesideZooKeeper runs the same clients against Muster and Apache ZooKeeper in turns. Both sync
 // writes to disk. The metrics that start with "x-" are Muster's result divided by ZooKeeper's.
+//
+// ZooKeeper's JVM is warmed up first. The clients are spread over the servers, except that a single
+// client connects to the leader.
 func BenchmarkBesideZooKeeper(b *testing.B) {
 	requireZooKeeperFlag(b)
 	var loads []znodeLoad
