@@ -48,6 +48,18 @@ func metricOf(k kind, name string) *metric {
 
 // table defines every metric that the agent records. Durations are in milliseconds, unless the help
 // text names another unit.
+//
+// These metrics of Consul are omitted on purpose, and the manual lists their alternatives:
+//   - catalog.service.* and serf.events.NAME would have names or labels that contain input from
+//     clients, so their cardinality would be unbounded.
+//   - raft.boltdb.* and raft.wal.* are specific to Consul's log storage, and state.config_entries
+//     is specific to its service mesh.
+//   - serf.msgs.sent, serf.queue.* and serf.snapshot.* belong to the Serf library, which Muster
+//     does not use.
+//   - cache.TYPE.* and cache.bypass would count the hits and misses of ?cached requests, which
+//     Muster does not track.
+//   - acl.ResolveToken and acl.token.cache_* would measure the resolution of tokens. Muster
+//     compiles a token's permissions once, and then looks them up in memory.
 var table = slices.Concat(measured, catalogCounts(), protocolMetrics("etcd", "etcd"), protocolMetrics("zookeeper", "ZooKeeper"), zooKeeperMetrics, xdsMetrics, memoryMetrics, auditMetrics, bridgeMetrics, sharedMetrics)
 
 var measured = []metric{

@@ -16,7 +16,9 @@ import (
 )
 
 // The names of the doctor's checks, which appear in the Check field of findings and notes. They
-// must not change, because scripts compare them.
+// must not change, because scripts compare them. The text output shows a finding's check in
+// brackets, as in "ERROR [member]". Each [kind] of fault names its default check. The flag -skip of
+// "muster doctor" accepts the codes of kinds, and not these names.
 const (
 	checkQuorum       = "quorum"
 	checkService      = "service"
