@@ -223,6 +223,7 @@ func (f *feed) interruptible(ctx context.Context) (context.Context, context.Canc
 }
 
 // queryOf returns the query for a resource name, which is [TAG.]SERVICE[.service.PORT.port].
+// A tag can contain dots, so the name of the service is the part after the last dot.
 func queryOf(name string) *health.ServiceQuery {
 	name, _ = cutPort(name)
 	dot := strings.LastIndexByte(name, '.')

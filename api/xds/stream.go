@@ -182,6 +182,7 @@ func (s *stream) isRepeatedRequest(r *discovery.DiscoveryRequest, names []string
 }
 
 // namesOf validates a request and returns its distinct resource names in order, without wildcards.
+// A wildcard request therefore gets an empty response: Envoy cannot discover listeners or clusters.
 func namesOf(r *discovery.DiscoveryRequest) ([]string, error) {
 	switch {
 	case r.TypeUrl == "":
@@ -211,6 +212,7 @@ func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest, na
 	if err := checkLength("node.locality.zone", s.zone); err != nil || s.config.Resolve == nil {
 		return err
 	}
+	// The header takes precedence over the token in the node's metadata.
 	if header := metadata.ValueFromIncomingContext(ctx, "x-consul-token"); len(header) > 0 && header[0] != "" {
 		s.token = header[0]
 	} else if field := r.GetNode().GetMetadata().GetFields()["token"]; field != nil {

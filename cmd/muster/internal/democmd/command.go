@@ -77,6 +77,7 @@ func run(streams cli.Streams) (err error) {
 	if err != nil {
 		return fmt.Errorf("cannot create a temporary directory: %w", err)
 	}
+	// If the demo is killed with SIGKILL, its agents stop too, but this directory remains.
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 
 	fmt.Fprintln(streams.Out, "Starting three servers and two client agents...")

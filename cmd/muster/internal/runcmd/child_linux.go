@@ -43,6 +43,7 @@ func (c *child) run(ctx context.Context) (code int, err error) {
 	signal.Notify(orphans, syscall.SIGCHLD)
 	defer signal.Stop(orphans)
 
+	// If this process is killed, Pdeathsig kills its direct child, but not that child's descendants.
 	runtime.LockOSThread() // Pdeathsig is tied to the thread that starts the process
 	defer runtime.UnlockOSThread()
 	cmd := exec.Command(c.args[0], c.args[1:]...)
