@@ -89,7 +89,7 @@ fuzz:
 planted:
 	.ci/plant
 
-## bench: run every benchmark, as for docs/performance.md
+## bench: run every benchmark, as for docs/reference/performance.md
 bench:
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -timeout $(LIMIT_BENCH) ./...
 
@@ -206,7 +206,7 @@ released-names:
 
 ## screenshot: regenerate the pictures of the Web UI; requires Chromium
 screenshot:
-	go test -count=1 -run '^TestPage$$/incident' $(INTEGRATION)/ui -browser -screenshots=$(CURDIR)/docs
+	go test -count=1 -run '^TestPage$$/incident' $(INTEGRATION)/ui -browser -screenshots=$(CURDIR)/docs/images
 
 ## docker: build and start the container image; requires a Docker engine
 docker:

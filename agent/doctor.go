@@ -28,7 +28,7 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 			r.Exposed = append(r.Exposed, config.Exposure{
 				Kind:    doctor.GossipExposure,
 				Problem: fmt.Sprintf("any client that can reach %s can join the gossip pool", at),
-				Fix:     "enable gossip encryption in three rolling restarts, as docs/encryption.md#gossip-encryption describes",
+				Fix:     "enable gossip encryption in three rolling restarts, as docs/operations/encryption.md#gossip-encryption describes",
 			})
 		}
 		if s.replica != nil {

@@ -26,7 +26,7 @@ var units = map[string]int64{
 // each number in the manual names the constant.
 func TestLimitsInTheManual(t *testing.T) {
 	var pages []string
-	for _, pattern := range []string{"../docs/*.md", "*.md", "*/DESIGN.md"} {
+	for _, pattern := range []string{"../docs/*.md", "../docs/*/*.md", "*.md", "*/DESIGN.md"} {
 		found, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

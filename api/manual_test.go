@@ -16,7 +16,7 @@ var variables = regexp.MustCompile(`/([A-Z]+|\{name\}|\*)`)
 // The manual's page for Consul users must list every route, and must mark exactly the service mesh
 // routes as "absent". Any other path that it lists must be marked as absent too.
 func TestEndpointsOfConsul(t *testing.T) {
-	const page = "../docs/coming-from-consul.md"
+	const page = "../docs/integrations/coming-from-consul.md"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-# Spring Cloud Consul with the agent on the application's host. See docs/integrations.md#spring-cloud.
+# Spring Cloud Consul with the agent on the application's host. See docs/integrations/integrations.md#spring-cloud.
 # It needs spring-cloud-starter-consul-discovery, spring-cloud-starter-consul-config and spring-boot-starter-actuator.
 spring:
   application:

@@ -5,7 +5,7 @@
 #
 # The first election waits for all three servers. After that, the cluster needs a
 # quorum of two. Other hosts use cluster-client.hcl. With the package, this file
-# replaces /etc/muster.d/muster.hcl. docs/secure-cluster.md adds ACLs and TLS.
+# replaces /etc/muster.d/muster.hcl. docs/operations/secure-cluster.md adds ACLs and TLS.
 
 datacenter = "dc1"
 

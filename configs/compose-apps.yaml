@@ -1,5 +1,5 @@
 # One Muster container, and two application containers that register themselves.
-# See docs/containers.md#applications-in-compose for the commands.
+# See docs/integrations/containers.md#applications-in-compose for the commands.
 
 name: apps
 

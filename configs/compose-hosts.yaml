@@ -1,5 +1,5 @@
 # For each host of a cluster: an agent on the host's network, and applications with published ports.
-# See docs/containers.md#several-hosts for the commands. It has no ACLs or encryption, so use a private network.
+# See docs/integrations/containers.md#several-hosts for the commands. It has no ACLs or encryption, so use a private network.
 
 name: hosts
 

@@ -1,5 +1,5 @@
 # One Muster container, which registers the other containers from their labels.
-# See docs/containers.md#services-from-labels for the commands.
+# See docs/integrations/containers.md#services-from-labels for the commands.
 
 name: labels
 

@@ -1,4 +1,4 @@
-# Envoy in front of the service "web". The local agent needs -xds-port=8510. See docs/xds.md.
+# Envoy in front of the service "web". The local agent needs -xds-port=8510. See docs/integrations/xds.md.
 #
 #   envoy -c configs/envoy.yaml
 node:

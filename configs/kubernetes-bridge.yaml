@@ -1,5 +1,5 @@
 # The service account of a Kubernetes bridge. Apply this file to each cluster whose
-# Services Muster should publish; see docs/bridges.md#kubernetes.
+# Services Muster should publish; see docs/integrations/bridges.md#kubernetes.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,4 +1,4 @@
-# Three Muster servers; see docs/containers.md#kubernetes. Set the image before you apply this file.
+# Three Muster servers; see docs/integrations/containers.md#kubernetes. Set the image before you apply this file.
 # Without ACLs, every pod that can reach the servers has full access.
 #
 # To resolve the consul domain in all pods, add this block to the Corefile of CoreDNS,
@@ -89,7 +89,7 @@ spec:
   # The default policy waits for the first pod, which cannot become ready alone.
   podManagementPolicy: Parallel
   # With that policy, a rolling update deletes further pods while one is down. Evict the pods instead, which the
-  # PodDisruptionBudget limits to one at a time; see docs/containers.md#updating.
+  # PodDisruptionBudget limits to one at a time; see docs/integrations/containers.md#updating.
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app.kubernetes.io/name: muster}
@@ -124,9 +124,9 @@ spec:
             - -server
             - -bootstrap-expect=3
             - -node=$(POD_NAME)
-            # Applications can register through muster-http; see docs/shared-nodes.md.
+            # Applications can register through muster-http; see docs/guides/shared-nodes.md.
             - -shared-node=apps
-            # A check runs as soon as a pod's port closes or opens in these ranges; see docs/checks.md.
+            # A check runs as soon as a pod's port closes or opens in these ranges; see docs/guides/checks.md.
             # Narrow them to the pods' network: they also cover other hosts, whose firewalls
             # may limit new connections, and then reject a healthy instance's check.
             - -hcl=check_probe_cidrs=["10.0.0.0/8","172.16.0.0/12","192.168.0.0/16","fc00::/7"]

@@ -5,7 +5,7 @@
 #   muster watch -type=service -service=web -passingonly=true -shell=false \
 #     configs/nginx-upstream.sh web /etc/nginx/conf.d/web.conf nginx -s reload
 #
-# With ACLs, give the watch -token-file=FILE, or it sees no instances. See docs/load-balancing.md.
+# With ACLs, give the watch -token-file=FILE, or it sees no instances. See docs/guides/load-balancing.md.
 #
 # Host names are omitted, because nginx rejects its whole configuration if one does not resolve.
 set -eu

@@ -6,7 +6,7 @@
 # The options are passed on to "muster drain". -wait, which is 2m by default, must exceed -idle, and also applies to "muster undrain".
 #
 # COMMAND gets the instance's node and ID as two more arguments. It must stop the instance gracefully, and start the new
-# version with the same ID. It need not wait until that is ready. See docs/deployments.md.
+# version with the same ID. It need not wait until that is ready. See docs/guides/deployments.md.
 #
 # The script stops at the first failure, and leaves that instance drained. To roll back, run it again with a command that
 # installs the previous version: it begins with the unavailable instances. It skips instances that others have drained.

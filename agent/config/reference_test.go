@@ -14,7 +14,7 @@ import (
 
 var update = flag.Bool("update", false, "regenerate the configuration reference")
 
-const referenceFile = "../../docs/configuration-reference.md"
+const referenceFile = "../../docs/reference/configuration-reference.md"
 
 // TestReference checks that the configuration reference matches the key table.
 func TestReference(t *testing.T) {
@@ -42,7 +42,7 @@ func TestReference(t *testing.T) {
 
 const referenceIntroduction = "# Configuration reference\n\n" +
 	"<!-- Generated from agent/config/keys*.go by: go test ./agent/config -run Reference -update -->\n\n" +
-	"This page lists every configuration key. [Configuration](configuration.md) explains files, precedence and reloading.\n\n" +
+	"This page lists every configuration key. [Configuration](../operations/configuration.md) explains files, precedence and reloading.\n\n" +
 	"- A dotted name is a key inside a block: `ports.http` is written `ports { http = 8500 }`.\n" +
 	"- A duration is a string such as `\"90s\"` or `\"1h30m\"`.\n" +
 	"- Keys marked in the Reload column take effect on a reload. The others require a restart.\n" +

@@ -38,7 +38,7 @@ func Released(t testing.TB, top, kind string, current []string) {
 			delete(unlisted, name)
 		default:
 			t.Errorf("the %s %q is gone, but %s lists it for release %s. Restore it: \"Support and compatibility\" "+
-				"in docs/upgrading.md promises that released names are kept.", kind, name, namesFile, release)
+				"in docs/operations/upgrading.md promises that released names are kept.", kind, name, namesFile, release)
 		}
 	}
 	added := slices.Sorted(maps.Keys(unlisted))

@@ -196,7 +196,7 @@ func (a *admission) conflictWithSelf(c candidate) (err error, ours bool) {
 	case sameName && sameID:
 		afterMove := ""
 		if a.self.server {
-			afterMove = "If the server was moved, stop the old host, and keep the new one; see docs/recovery.md#copying-or-moving-a-server. The rest applies only to a clone. "
+			afterMove = "If the server was moved, stop the old host, and keep the new one; see docs/operations/recovery.md#copying-or-moving-a-server. The rest applies only to a clone. "
 		}
 		err = incident.SameID.Mark(fmt.Errorf("another agent with the name %q and the node ID %s is running at %s; this agent is at %s. %s"+
 			"Restart this agent with a unique name and ID: muster agent -node=%s %s",

@@ -88,7 +88,7 @@ func (f *foreignClusters) noteServers(servers []candidate, clients map[string]in
 		}
 		if old.Verdict != r.Verdict && !r.Unrelated && !f.willFollow(c) {
 			f.logger.Warn("a recovery has left two clusters, which cannot be merged", "member", r.Name, "address", r.Address, "reason", r.Verdict,
-				"fix", "if neither stops by itself, see docs/recovery.md#two-clusters", incident.Probed.Attr())
+				"fix", "if neither stops by itself, see docs/operations/recovery.md#two-clusters", incident.Probed.Attr())
 		}
 		f.relatives[c.at] = r
 	}

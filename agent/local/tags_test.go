@@ -50,7 +50,7 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 		"plain=a start stop file=b start":                                   "b",
 		"file=a start plain=b reload stop file=a start":                     "a",
 
-		// A known wrong answer of docs/limits.md, and its remedy.
+		// A known wrong answer of docs/reference/limits.md, and its remedy.
 		"file=a start stop wipe file=b start":                   "a",
 		"file=a start stop wipe file=b start deregister reload": "b",
 	} {

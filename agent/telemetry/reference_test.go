@@ -15,13 +15,13 @@ import (
 
 var update = flag.Bool("update", false, "regenerate the metrics reference")
 
-const referenceFile = "../../docs/metrics-reference.md"
+const referenceFile = "../../docs/reference/metrics-reference.md"
 
 const referenceIntroduction = `# Metrics reference
 
 <!-- Generated from agent/telemetry by: go test ./agent/telemetry -run Reference -update -->
 
-This page lists the metrics that an agent can report. [Monitoring](monitoring.md) explains how to collect them, and which ones to alert on.
+This page lists the metrics that an agent can report. [Monitoring](../operations/monitoring.md) explains how to collect them, and which ones to alert on.
 
 - The first column has the name in the Prometheus format, and the second column has the name in JSON and statsd. If you set 'telemetry.metrics_prefix',
   its value replaces the prefixes 'consul' and 'muster'.

@@ -49,7 +49,7 @@ func TestSamplesUseMetricsThatAreThere(t *testing.T) {
 			expressions["dashboard"] = append(expressions["dashboard"], target.Expr)
 		}
 	}
-	rules, page := text(filepath.Join(monitoring, "alerts.yml")), text("../../docs/monitoring.md")
+	rules, page := text(filepath.Join(monitoring, "alerts.yml")), text("../../docs/operations/monitoring.md")
 	expressions["alert rules"], expressions["manual"] = []string{rules}, []string{page}
 	for where, all := range expressions {
 		names := metricName.FindAllString(strings.Join(all, "\n"), -1)

@@ -114,7 +114,7 @@ func (b *Balancer) PickPort(ctx context.Context, service, portName string, tags 
 // later changes to weights and drains.
 //
 // Drivers differ in what they do around a custom dialer: some resolve the name first, add a default
-// port, or skip TLS. See docs/load-balancing.md for recipes.
+// port, or skip TLS. See docs/guides/load-balancing.md for recipes.
 func (b *Balancer) DialContext(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	var dialer net.Dialer
 	n, ok := b.parseName(address)

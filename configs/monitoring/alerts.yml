@@ -1,4 +1,4 @@
-# Prometheus alerting rules for the job "muster" in prometheus.yml. docs/monitoring.md
+# Prometheus alerting rules for the job "muster" in prometheus.yml. docs/operations/monitoring.md
 # describes how to respond to each alert.
 #
 # One event stays in a range such as [2m] for that long, so "for" must be well above the range.

@@ -1,5 +1,5 @@
 # A Prometheus configuration that scrapes agents with ACLs and mutual TLS.
-# docs/monitoring.md shows how to create the credentials and open the port of client agents.
+# docs/operations/monitoring.md shows how to create the credentials and open the port of client agents.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -1,5 +1,5 @@
 # A Prometheus configuration that scrapes agents without ACLs or TLS. For a secure
-# cluster, use prometheus-secure.yml. See docs/monitoring.md.
+# cluster, use prometheus-secure.yml. See docs/operations/monitoring.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -126,7 +126,7 @@ func TestLargeExpressionIsRefusedBeforeItIsCompiled(t *testing.T) {
 }
 
 func TestAnchoredBodies(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/checks.md")
+	manual, err := os.ReadFile("../../docs/guides/checks.md")
 	if err != nil {
 		t.Fatal(err)
 	}

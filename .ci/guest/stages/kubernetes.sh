@@ -29,7 +29,7 @@ kubectl create namespace muster
 kubectl create secret generic muster-config --from-literal=slow.hcl="$(slow_timers)"
 apply muster:0.5
 http=$(service_address muster-http)
-start_coredns "$(sed -n '/^consul {/,/^}/p' docs/containers.md |
+start_coredns "$(sed -n '/^consul {/,/^}/p' docs/integrations/containers.md |
 	sed "s/10.96.0.53 10.96.0.54/$(service_address muster-dns) $(service_address muster-dns-fallback)/; 1a bind 10.0.0.3")"
 await is "muster:0.5 muster:0.5 muster:0.5" ready_images
 await is true api "$http" kv/greeting -X PUT -d hello
@@ -46,7 +46,7 @@ cluster_works
 
 step "the manual's procedure updates the servers"
 apply muster:latest
-timeout 15m bash -c "$(sed -n '/^\$ for pod/,/^  done/{s/^\$ //; p}' docs/containers.md)" &>"$work/run/evictions.log"
+timeout 15m bash -c "$(sed -n '/^\$ for pod/,/^  done/{s/^\$ //; p}' docs/integrations/containers.md)" &>"$work/run/evictions.log"
 await is "muster:latest muster:latest muster:latest" ready_images
 cluster_works
 

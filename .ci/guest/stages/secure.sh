@@ -1,4 +1,4 @@
-# Follows docs/secure-cluster.md with the guest as the workstation, reboots all hosts, and awaits the backup timer.
+# Follows docs/operations/secure-cluster.md with the guest as the workstation, reboots all hosts, and awaits the backup timer.
 
 declare -A address=([workstation]=10.0.0.2 [server-1]=10.0.0.11 [server-2]=10.0.0.12 [server-3]=10.0.0.13 [app-1]=10.0.0.21)
 at() { on "${address[$1]}" "set -e; export DEBIAN_FRONTEND=noninteractive; $2" </dev/null; }
@@ -39,7 +39,7 @@ follow() {
 blocks=$(mktemp -d -p "$work/run")
 awk -v dir="$blocks" '/^```sh/ { file = block = sprintf("%s/%02d.sh", dir, ++n); next } /^```text/ { file = block ".text"; next }
 	sub(/^<!-- test: /, "") { sub(/ -->$/, ""); print > (block ".filter"); next }
-	/^```/ { file = "" } file { print > file }' docs/secure-cluster.md
+	/^```/ { file = "" } file { print > file }' docs/operations/secure-cluster.md
 inside start_hosts
 for host in "${!address[@]}"; do await at "$host" true; done
 for block in "$blocks"/*.sh; do follow "$block"; done

@@ -5,18 +5,18 @@ import "github.com/muster-sd/muster/agent/internal/remedy"
 // These are procedures in the manual. A remedy links to one if making the change with a single
 // restart or reload would split the cluster or lock clients out.
 const (
-	gossipProcedure       = "docs/encryption.md#enabling-encryption-in-a-running-cluster"
-	keyProcedure          = "docs/encryption.md#rotating-the-key"
-	tlsProcedure          = "docs/encryption.md#enabling-tls-in-a-running-cluster"
-	caProcedure           = "docs/encryption.md#rotating-the-ca"
-	aclProcedure          = "docs/access-control.md#enabling-acls-in-a-running-cluster"
-	growProcedure         = "docs/cluster.md#growing-from-one-server-to-three"
-	resetProcedure        = "docs/recovery.md#resetting-one-server"
-	recoveryProcedure     = "docs/recovery.md"
-	emptyServersProcedure = "docs/recovery.md#restoring-into-empty-servers"
-	twoClustersProcedure  = "docs/recovery.md#two-clusters"
-	formerServerProcedure = "docs/recovery.md#former-servers-after-a-recovery"
-	upgradeProcedure      = "docs/upgrading.md#rolling-upgrade"
+	gossipProcedure       = "docs/operations/encryption.md#enabling-encryption-in-a-running-cluster"
+	keyProcedure          = "docs/operations/encryption.md#rotating-the-key"
+	tlsProcedure          = "docs/operations/encryption.md#enabling-tls-in-a-running-cluster"
+	caProcedure           = "docs/operations/encryption.md#rotating-the-ca"
+	aclProcedure          = "docs/operations/access-control.md#enabling-acls-in-a-running-cluster"
+	growProcedure         = "docs/operations/cluster.md#growing-from-one-server-to-three"
+	resetProcedure        = "docs/operations/recovery.md#resetting-one-server"
+	recoveryProcedure     = "docs/operations/recovery.md"
+	emptyServersProcedure = "docs/operations/recovery.md#restoring-into-empty-servers"
+	twoClustersProcedure  = "docs/operations/recovery.md#two-clusters"
+	formerServerProcedure = "docs/operations/recovery.md#former-servers-after-a-recovery"
+	upgradeProcedure      = "docs/operations/upgrading.md#rolling-upgrade"
 )
 
 const (

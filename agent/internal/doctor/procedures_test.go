@@ -10,7 +10,7 @@ import (
 func TestProceduresExist(t *testing.T) {
 	source, err := os.ReadFile("procedures.go")
 	must(t, err)
-	for _, link := range regexp.MustCompile(`"(docs/[a-z-]+\.md)(?:#([a-z-]+))?"`).FindAllStringSubmatch(string(source), -1) {
+	for _, link := range regexp.MustCompile(`"(docs/[a-z/-]+\.md)(?:#([a-z-]+))?"`).FindAllStringSubmatch(string(source), -1) {
 		page, err := os.ReadFile("../../../" + link[1])
 		must(t, err)
 		if link[2] != "" && !strings.Contains(strings.ReplaceAll(strings.ToLower(string(page)), " ", "-"), "#-"+link[2]+"\n") {

@@ -38,18 +38,18 @@ func (e *CopyError) Error() string {
 	if e.Outdated {
 		return fmt.Sprintf("this server does not run, because %s is a copy of the data of a server that was found running at %s with the same node ID and newer data. "+
 			"It would take that server's place at its next restart, and acknowledged writes would be lost. The data is kept, with any writes that only this host has acknowledged since its start. If the server has moved there, disable this service, "+
-			"and move the directory away. To use this older data instead, stop that server, and delete %s. See docs/recovery.md#copying-or-moving-a-server",
+			"and move the directory away. To use this older data instead, stop that server, and delete %s. See docs/operations/recovery.md#copying-or-moving-a-server",
 			data, e.Original, e.Dir.copyMarker())
 	}
 	if e.Running {
 		return fmt.Sprintf("this server does not run, because %s is a copy of the data of a server that was found running at %s with the same node ID. "+
 			"It would take that server's vote, and acknowledged writes could be lost. To create a staging cluster, restore a snapshot into new servers with empty data directories. "+
-			"To move that server, stop it, and replace this directory with a new copy. If that server is the copy, stop it, and delete %s. See docs/recovery.md#copying-or-moving-a-server",
+			"To move that server, stop it, and replace this directory with a new copy. If that server is the copy, stop it, and delete %s. See docs/operations/recovery.md#copying-or-moving-a-server",
 			data, e.Original, e.Dir.copyMarker())
 	}
 	return fmt.Sprintf("this server was prepared for a recovery, but found a cluster with a leader. It does not join, because it has no record of running at its current address, "+
 		"so %s may be a copy of a member's data. For a rehearsal, block all traffic to that cluster, and run \"muster operator raft recover\" again. "+
-		"If this is the original server, delete %s and start it again. See docs/recovery.md#copying-or-moving-a-server", data, e.Dir.copyMarker())
+		"If this is the original server, delete %s and start it again. See docs/operations/recovery.md#copying-or-moving-a-server", data, e.Dir.copyMarker())
 }
 
 // copyMarker returns the path of the file that marks this directory as a copy, and so keeps the

@@ -125,7 +125,7 @@ func (e *ReplacedError) Error() string {
 	}
 	return fmt.Sprintf("this server's cluster was replaced by a recovery at %s, while it had no leader, and continues on server %s. This server has kept its data. %s"+
 		"To join the recovered cluster, move %s away, keep it, and start the server again. "+
-		`To undo the recovery, stop the recovered servers, and run "muster operator raft recover" on the data that you want. See docs/recovery.md#former-servers-after-a-recovery`,
+		`To undo the recovery, stop the recovered servers, and run "muster operator raft recover" on the data that you want. See docs/operations/recovery.md#former-servers-after-a-recovery`,
 		e.Recovered.UTC().Format(time.RFC3339), e.Successor, diverged, e.Dir)
 }
 
@@ -145,7 +145,7 @@ func (d Dir) CheckReplaced(ctx context.Context, peers []string, status StatusFun
 	if err := d.read(replacedFile, replaced); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("cannot read %s, which records that a recovery has replaced this server: %w; see docs/recovery.md#former-servers-after-a-recovery", d.path(replacedFile), err)
+		return fmt.Errorf("cannot read %s, which records that a recovery has replaced this server: %w; see docs/operations/recovery.md#former-servers-after-a-recovery", d.path(replacedFile), err)
 	}
 	for _, s := range Poll(ctx, statusTimeout, peers, status) {
 		if s.Cluster == replaced.Cluster && s.contradicts(replaced.Recovered) {

@@ -385,7 +385,7 @@ func (o *appHost) emptyDataDirectory(a *app) {
 
 // hasUnsyncedFileTag reports whether the application's tag in the catalog differs from the tag in
 // its definition file. An agent that has lost its data directory mistakes the catalog's tag for
-// another program's override. docs/limits.md lists that as a known wrong answer.
+// another program's override. docs/reference/limits.md lists that as a known wrong answer.
 func (o *appHost) hasUnsyncedFileTag(a *app) bool {
 	listed := listingOf(o.h.reference.last(), o.name, a.id).tag
 	return a.fromFile && listed != "" && listed != a.tag

@@ -11,7 +11,7 @@ import (
 )
 
 // A route that ignored ?dc= would read or change the wrong datacenter. Every route must fail for
-// an unknown one, unless docs/datacenters.md lists it as an exception.
+// an unknown one, unless docs/operations/datacenters.md lists it as an exception.
 func TestEveryRouteHonorsDatacenter(t *testing.T) {
 	t.Parallel()
 	rejected := []string{"/v1/agent/why/", "/v1/operator/migration", "/v1/acl/explain", "/v1/internal/acl/authorize"}

@@ -23,11 +23,11 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/api-reference.md")
+var update = flag.Bool("update", false, "rewrite docs/reference/api-reference.md")
 
 const (
 	referenceSource = "../../testdata/reference.txt"
-	referencePage   = "../../../docs/api-reference.md"
+	referencePage   = "../../../docs/reference/api-reference.md"
 )
 
 // endpoint is a paragraph of the reference's source: "### METHOD path", a summary, and directives.

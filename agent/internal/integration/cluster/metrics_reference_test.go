@@ -19,7 +19,7 @@ import (
 // The test is not parallel, because those libraries report to the agent that was started last in
 // the process.
 func TestMetricsMatchTheReference(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/metrics-reference.md")
+	page, err := os.ReadFile("../../../../docs/reference/metrics-reference.md")
 	if err != nil {
 		t.Fatal(err)
 	}

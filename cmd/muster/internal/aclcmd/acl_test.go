@@ -350,7 +350,7 @@ func TestACLAdvice(t *testing.T) {
 		status       int
 		body, advice string
 	}{
-		{http.StatusUnauthorized, "ACL support disabled", "docs/access-control.md"},
+		{http.StatusUnauthorized, "ACL support disabled", "docs/operations/access-control.md"},
 		{http.StatusForbidden, "Permission denied: anonymous token lacks permission 'acl:read'", "MUSTER_HTTP_TOKEN_FILE"},
 		{http.StatusForbidden, "ACL not found", "another cluster"},
 		{http.StatusForbidden, "Permission denied: ACL bootstrap no longer allowed (reset index: 9)", "acl-bootstrap-reset"},

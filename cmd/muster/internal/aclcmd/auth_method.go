@@ -27,7 +27,7 @@ func authMethodCommand() *cli.Command {
 			{
 				Name:    "create",
 				Summary: "Create an auth method",
-				Details: "The fields of -config depend on the type; see docs/access-control.md.",
+				Details: "The fields of -config depend on the type; see docs/operations/access-control.md.",
 				Examples: []cli.Example{
 					{Description: "Create a JWT auth method", Line: "muster acl auth-method create -name=ci -type=jwt -max-token-ttl=1h -config=@ci.json"},
 				},

@@ -45,7 +45,7 @@ const allUnreachableAdvice = `All of these agents are down, or this host cannot 
 const (
 	aclDisabled       = "ACL support disabled"
 	aclDisabledAdvice = `ACLs are not enabled in the agent's configuration, so all requests are allowed. To
-enable them, see docs/access-control.md.
+enable them, see docs/operations/access-control.md.
 `
 	noToken       = "Permission denied: anonymous token"
 	noTokenAdvice = `The request had no ACL token, or had a local token and was forwarded to another datacenter,

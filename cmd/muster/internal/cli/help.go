@@ -134,7 +134,7 @@ func (c *Command) listFlags(w io.Writer, flags *flag.FlagSet) {
 	for _, heading := range slices.Sorted(maps.Keys(groups)) {
 		fmt.Fprintf(w, "%s:\n%s", heading, wrapHelp("   ", strings.Join(groups[heading], ", ")))
 	}
-	fmt.Fprintf(w, "These are described in docs/cli-reference.md#%s.\n", anchor)
+	fmt.Fprintf(w, "These are described in docs/reference/cli-reference.md#%s.\n", anchor)
 }
 
 // helpWidth is the column at which flag descriptions wrap.

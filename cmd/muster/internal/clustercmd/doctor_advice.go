@@ -21,7 +21,7 @@ const (
 accepts API and DNS clients only from its own host; see client_addr and addresses.
 `
 	fallbacksFailedAdvice = `The other agents in MUSTER_HTTP_FALLBACK_ADDRS failed too. Check the network, and run
-"sudo muster doctor" on the servers' hosts. If the servers are lost, see docs/recovery.md.
+"sudo muster doctor" on the servers' hosts. If the servers are lost, see docs/operations/recovery.md.
 `
 	otherProgramAdvice = `The response is not from an agent's HTTP API. Check the port and path in -http-addr or
 MUSTER_HTTP_ADDR. If they are right, another program holds the port: "sudo ss -tlnp" names it.

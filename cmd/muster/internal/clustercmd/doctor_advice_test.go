@@ -48,7 +48,7 @@ func TestDoctorSaysThatAllServersFailed(t *testing.T) {
 	t.Setenv("MUSTER_HTTP_ADDR", addresses[0])
 	for n := range addresses {
 		t.Setenv("MUSTER_HTTP_FALLBACK_ADDRS", strings.Join(addresses[:n+1], ","))
-		if got := runLine("", "doctor"); got.Code != 2 || strings.Contains(got.Err, "docs/recovery.md") != (n > 0) {
+		if got := runLine("", "doctor"); got.Code != 2 || strings.Contains(got.Err, "docs/operations/recovery.md") != (n > 0) {
 			t.Errorf("with %d fallbacks: %+v", n, got)
 		}
 	}

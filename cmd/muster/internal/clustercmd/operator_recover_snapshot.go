@@ -82,7 +82,7 @@ func (r *recoverRunner) printSnapshotSteps(w io.Writer, path string) {
 		"Start this server with its usual configuration. It becomes the leader.",
 		"Then start the other servers with empty data directories and retry_join. They join as new servers.",
 		`If the servers have new addresses, run "muster join ADDRESS" at one client agent, and update retry_join on all.`,
-		"Repair the tokens that changed after the snapshot: see docs/recovery.md.",
+		"Repair the tokens that changed after the snapshot: see docs/operations/recovery.md.",
 		`Verify the result with "muster operator raft list-peers", then run "muster snapshot save".`) {
 		fmt.Fprintf(w, "%d. %s\n", i+1, step)
 	}

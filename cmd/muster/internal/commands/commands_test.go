@@ -65,7 +65,7 @@ func TestCommandLine(t *testing.T) {
 		{"aliases by name", "agent -h", 0, "Aliases:\n    -check_output_max_size, -join, -join-wan\n", ""},
 		{"ignored flags by name", "agent -h", 0, "flags of Consul:\n    -grpc-port, -grpc-tls-port, ", ""},
 		{"connection flags by name", "status -h", 0, "Connection flags:\n    -ca-file, -ca-path, ", ""},
-		{"where connection flags are described", "status -h", 0, "docs/cli-reference.md#connection-flags.\n", ""},
+		{"where connection flags are described", "status -h", 0, "docs/reference/cli-reference.md#connection-flags.\n", ""},
 		{"a pasted flag", "members \u2013token=secret", 1, "", ": \"\u2013token\"; \"\u2013token\" begins with a typographic dash (U+2013)"},
 		{"argument is missing", "kv put", 1, "", "too few arguments (expected 1 to 2, got 0)"},
 		{"version", "version", 0, "Muster v", ""},

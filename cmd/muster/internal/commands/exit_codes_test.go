@@ -44,7 +44,7 @@ func (want outcome) check(t *testing.T, placeholders *strings.Replacer) {
 }
 
 // Scripts depend on the meanings of exit codes, so every release keeps them. The manual documents them
-// in cli-reference.md, in diagnostics-reference.md and in the help of each command.
+// in cli-reference.md, in diagnostics.md and in the help of each command.
 //
 // The codes after a signal need a real process. Package e2e tests them in TestE2ESignals,
 // TestE2EMonitorAndLeave and TestE2EEveryCommandInterrupted, and a lost lock in TestE2ELockIsLost.

@@ -12,7 +12,7 @@ import (
 // The migration guide lists every command, and marks the Consul commands that Muster lacks as
 // absent.
 func TestCommandsOfConsul(t *testing.T) {
-	const page = sourceTop + "/docs/coming-from-consul.md"
+	const page = sourceTop + "/docs/integrations/coming-from-consul.md"
 	_, rest, ok := strings.Cut(readPage(t, page), "\n## Commands\n")
 	if !ok {
 		t.Fatalf("%s has no commands", page)

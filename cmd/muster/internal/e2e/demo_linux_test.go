@@ -189,11 +189,11 @@ func sameLines(a, b string) bool {
 	return slices.Equal(lines(a), lines(b))
 }
 
-// TestDemo runs the commands in docs/getting-started.md, and the commands that the demo prints.
+// TestDemo runs the commands in docs/start/getting-started.md, and the commands that the demo prints.
 func TestDemo(t *testing.T) {
 	h := newDemoHost(t)
 	demo := h.start("Press Ctrl-C")
-	steps := regexp.MustCompile("(?m)^\\$ (.*)\n((?:[^$`\n].*\n|\n)*)").FindAllStringSubmatch(readPage(t, sourceTop+"/docs/getting-started.md"), -1)
+	steps := regexp.MustCompile("(?m)^\\$ (.*)\n((?:[^$`\n].*\n|\n)*)").FindAllStringSubmatch(readPage(t, sourceTop+"/docs/start/getting-started.md"), -1)
 	if len(steps) < 2 || !sameLines(steps[0][2], demo.Output()) {
 		t.Fatalf("the page does not begin with this output:\n%s", demo.Output())
 	}

@@ -16,7 +16,7 @@ import (
 var (
 	linkPattern    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	codePattern    = regexp.MustCompile("(?s)```.*?```|`[^`]*`")
-	mentionPattern = regexp.MustCompile(`\bdocs/[a-z-]+\.md(#[a-z0-9_-]+)?`)
+	mentionPattern = regexp.MustCompile(`\bdocs/[a-z/-]+\.md(#[a-z0-9_-]+)?`)
 	headingPattern = regexp.MustCompile(`(?m)^#+ +(.+)$`)
 )
 
@@ -62,24 +62,42 @@ func checkLinks(t *testing.T, top string) {
 }
 
 func TestLinksReachEveryPage(t *testing.T) {
-	pages := manual(t)
-	readme := readPage(t, pages[0])
+	docs, pages := filepath.Join(sourceTop, "docs"), manual(t)
+	if !strings.Contains(readPage(t, pages[0]), "](docs/README.md)") {
+		t.Error("the README does not link to the index of the manual")
+	}
+	index := readPage(t, filepath.Join(docs, "README.md"))
 	for _, page := range pages[1:] {
-		if !strings.Contains(readme, "](docs/"+filepath.Base(page)+")") {
-			t.Errorf("the README does not link to %s", page)
+		if link, _ := filepath.Rel(docs, page); link != "README.md" && !strings.Contains(index, "]("+filepath.ToSlash(link)+")") {
+			t.Errorf("the index does not link to %s", page)
 		}
 	}
 }
 
-// Messages of released binaries name these pages and sections, so they must not move.
+// Messages of released binaries name these pages and sections, without a folder. The index must lead
+// from each of those names to a page that still has the section.
 func TestLinksOfEarlierReleases(t *testing.T) {
+	docs := filepath.Join(sourceTop, "docs")
+	index := readPage(t, filepath.Join(docs, "README.md"))
+	follow := func(source, link string) {
+		t.Helper()
+		name, anchor, _ := strings.Cut(link, "#")
+		name = regexp.QuoteMeta(name)
+		// The index links either to a page of that name, or from the former name of a renamed page.
+		found := regexp.MustCompile(`\]\((\w+/` + name + `)\)|` + "`" + name + "`" + ` is now \[[^]]+\]\(([^)]+)\)`).FindStringSubmatch(index)
+		if found == nil {
+			t.Errorf("%s links to %s, which the index does not list", source, link)
+			return
+		}
+		checkLink(t, source, docs, found[1]+found[2]+"#"+anchor)
+	}
 	for _, link := range []string{
 		"access-control.md", "dns.md#forwarding-to-muster", "operations.md", "recovery.md", "recovery.md#the-management-token",
 	} {
-		checkLink(t, "a message of release 0.6", filepath.Join(sourceTop, "docs"), link)
+		follow("a message of release 0.6", link)
 	}
 	for _, anchor := range []string{"a-server-that-stands-apart", "rehearsing-a-recovery", "two-clusters"} {
-		checkLink(t, "a message of release 0.9", filepath.Join(sourceTop, "docs"), "recovery.md#"+anchor)
+		follow("a message of release 0.9", "recovery.md#"+anchor)
 	}
 	for _, link := range []string{
 		"access-control.md#enabling-acls-in-a-running-cluster", "cluster.md#growing-from-one-server-to-three", "dns.md#dockers-snap",
@@ -89,13 +107,13 @@ func TestLinksOfEarlierReleases(t *testing.T) {
 		"recovery.md#former-servers-after-a-recovery", "recovery.md#recovering-from-a-surviving-server", "recovery.md#resetting-one-server",
 		"recovery.md#restoring-into-empty-servers", "upgrading.md#rolling-upgrade",
 	} {
-		checkLink(t, "a message of release 0.10", filepath.Join(sourceTop, "docs"), link)
+		follow("a message of release 0.10", link)
 	}
 	for _, link := range []string{"cli-reference.md", "load-balancing.md"} {
-		checkLink(t, "a message of release 0.11", filepath.Join(sourceTop, "docs"), link)
+		follow("a message of release 0.11", link)
 	}
-	checkLink(t, "a message of release 0.12", filepath.Join(sourceTop, "docs"), "containers.md#services-from-labels")
-	checkLink(t, "a sample of release 0.13", filepath.Join(sourceTop, "docs"), "containers.md#several-hosts")
+	follow("a message of release 0.12", "containers.md#services-from-labels")
+	follow("a sample of release 0.13", "containers.md#several-hosts")
 }
 
 // checkLink verifies a link in the file source. A relative link is resolved against dir.

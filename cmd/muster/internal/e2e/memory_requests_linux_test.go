@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -45,7 +44,7 @@ type documentedRoute struct {
 }
 
 func documentedRoutes(t *testing.T) []documentedRoute {
-	page, err := os.ReadFile(filepath.Join(sourceTop, "docs", "api-reference.md"))
+	page, err := os.ReadFile(pagePath(t, "api-reference.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -124,7 +124,7 @@ type guideStep struct {
 // guideSteps returns the blocks of the guide's numbered steps, and those after them.
 func guideSteps(t *testing.T) (setup, later []guideStep) {
 	t.Helper()
-	page := filepath.Join(sourceTop, "docs", securePage)
+	page := pagePath(t, securePage)
 	numbered, _, _ := strings.Cut(readPage(t, page), "\n## Managing the cluster\n")
 	for _, step := range pageSteps(t, securePage) {
 		if step.line <= strings.Count(numbered, "\n") {
@@ -138,7 +138,7 @@ func guideSteps(t *testing.T) (setup, later []guideStep) {
 
 func pageSteps(t *testing.T, page string) (steps []guideStep) {
 	t.Helper()
-	for _, b := range readBlocks(t, filepath.Join(sourceTop, "docs", page)) {
+	for _, b := range readBlocks(t, pagePath(t, page)) {
 		first, _, _ := strings.Cut(b.commands, "\n")
 		names, ok := strings.CutPrefix(first, "# On ")
 		if !ok {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The commands in docs/operations.md have their documented effects, and no DNS lookup fails while
+// The commands in docs/operations/maintenance.md have their documented effects, and no DNS lookup fails while
 // they run.
 func TestPackageOperations(t *testing.T) {
 	c := startPackageCluster(t)
@@ -24,7 +24,7 @@ func TestPackageOperations(t *testing.T) {
 	stopLookups := app.resolveContinuously(t)
 	defer stopLookups()
 
-	steps := pageSteps(t, "operations.md")
+	steps := pageSteps(t, "maintenance.md")
 	next := func() { t.Helper(); c.follow(t, steps[:1]); steps = steps[1:] }
 	run := func(script string) string { t.Helper(); return workstation.must(t, ". cluster/cli.env\n"+script) }
 	expect := func(script, want string) {

@@ -69,11 +69,11 @@ scp cluster/service.tokens/ssh.token app-1:`)
 	workstation.await(t, ". cluster/cli.env; muster doctor | grep -e ERROR -e '\\[cache]' -e '^Datacenter' | cut -d, -f1", "Datacenter dc1: errors: 0\n")
 
 	// All tokens are replaced, and a restore brings them back. The bootstrap reset leads to their deletion.
-	run("cp -r cluster replaced\n" + manualSample(t, "operations.md", "Replacing all tokens"))
+	run("cp -r cluster replaced\n" + manualSample(t, "maintenance.md", "Replacing all tokens"))
 	run("for file in $(cd replaced; find . -name '*.token'); do if " + read + "replaced/$file; then exit 1; fi; done")
 	run("muster snapshot restore backup.snap")
-	workstation.refuses(t, "muster setup acl cluster", "docs/recovery.md#the-management-token")
-	workstation.refuses(t, "muster setup acl cluster", "docs/recovery.md#creating-a-staging-cluster")
+	workstation.refuses(t, "muster setup acl cluster", "docs/operations/recovery.md#the-management-token")
+	workstation.refuses(t, "muster setup acl cluster", "docs/operations/recovery.md#creating-a-staging-cluster")
 	run(`index=$(muster acl bootstrap 2>&1 | grep -oP 'reset index: \K\d+' || true)
 for host in server-1 server-2 server-3; do ssh $host "echo $index | sudo tee /var/lib/muster/acl-bootstrap-reset"; done
 muster setup acl cluster`)

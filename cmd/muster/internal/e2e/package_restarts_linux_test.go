@@ -264,7 +264,7 @@ func (c restartsCluster) downgrades(t *testing.T) {
 
 // usesSocketUnit serves port 53 without a capability, with the manual's socket unit.
 func (c restartsCluster) usesSocketUnit(t *testing.T) {
-	_, unit, _ := strings.Cut(readPage(t, filepath.Join(sourceTop, "docs", "installation.md")), "```ini\n[Socket]\n")
+	_, unit, _ := strings.Cut(readPage(t, pagePath(t, "installation.md")), "```ini\n[Socket]\n")
 	unit, _, _ = strings.Cut(unit, "```")
 	c.app.must(t, "sudo tee /etc/systemd/system/muster.socket <<END\n[Socket]\n"+unit+`END
 		sudo rm /etc/systemd/system/muster.service.d/port.conf

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"path/filepath"
 	"regexp"
 	"testing"
 )
@@ -40,7 +39,7 @@ func TestPackageOnOneHost(t *testing.T) {
 	h.must(t, `curl -sf -X PUT 127.0.0.1:8500/v1/agent/check/register -d '{"Name": "late", "TTL": "1s", "Status": "passing"}'`)
 	h.await(t, `sudo journalctl -o cat -u muster -p warning | grep -oE '\[(INFO|WARN)\]' | sort -u`, "[WARN]\n")
 
-	stricter := regexp.MustCompile("(?s)```ini\n(.*?)```").FindStringSubmatch(readPage(t, filepath.Join(sourceTop, "docs", "installation.md")))
+	stricter := regexp.MustCompile("(?s)```ini\n(.*?)```").FindStringSubmatch(readPage(t, pagePath(t, "installation.md")))
 	if stricter == nil {
 		t.Fatal("installation.md has no stricter settings for the unit")
 	}

@@ -35,7 +35,7 @@ func declaredPhrases(t *testing.T) []string {
 // listedPhrases returns the first group of each match of pattern in a section of the manual.
 func listedPhrases(t *testing.T, page, heading, pattern string) (phrases []string) {
 	t.Helper()
-	_, section, _ := strings.Cut(readPage(t, filepath.Join(sourceTop, "docs", page)), "\n## "+heading+"\n")
+	_, section, _ := strings.Cut(readPage(t, pagePath(t, page)), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(section, -1) {
 		phrases = append(phrases, match[1])
@@ -48,14 +48,14 @@ func TestManualListsTheStableLogPhrases(t *testing.T) {
 	listed := listedPhrases(t, "upgrading.md", "Stable log phrases", "`([^`]+)`")
 	for _, phrase := range listed {
 		if !slices.Contains(declared, phrase) {
-			t.Errorf("docs/upgrading.md promises the log phrase %q, but no constant declares it", phrase)
+			t.Errorf("docs/operations/upgrading.md promises the log phrase %q, but no constant declares it", phrase)
 		}
 	}
-	serious := listedPhrases(t, "diagnostics-reference.md", "Serious log messages", "\n\\| `([^`]+)`")
+	serious := listedPhrases(t, "diagnostics.md", "Serious log messages", "\n\\| `([^`]+)`")
 	for _, phrase := range declared {
 		isSerious := slices.ContainsFunc(serious, func(start string) bool { return strings.HasPrefix(phrase, start) })
 		if !isSerious && !slices.Contains(listed, phrase) {
-			t.Errorf("docs/upgrading.md lacks the stable log phrase %q", phrase)
+			t.Errorf("docs/operations/upgrading.md lacks the stable log phrase %q", phrase)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func findProgram(t *testing.T, name string) string {
 // manualSample returns the first code block in a page's section about a program.
 func manualSample(t *testing.T, page, program string) string {
 	t.Helper()
-	_, section, _ := strings.Cut(readPage(t, filepath.Join(sourceTop, "docs", page)), "## "+program+"\n")
+	_, section, _ := strings.Cut(readPage(t, pagePath(t, page)), "## "+program+"\n")
 	_, sample, _ := strings.Cut(section, "```")
 	_, sample, _ = strings.Cut(sample, "\n") // behind the language
 	sample, _, whole := strings.Cut(sample, "```")

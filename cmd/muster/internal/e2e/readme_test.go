@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -78,10 +79,10 @@ func (b block) comparison(t *testing.T) (commands, output string) {
 func TestREADME(t *testing.T) {
 	t.Parallel()
 	requireOnPath(t, "sh")
-	backup, recovery := splitBlocks(t, filepath.Join(sourceTop, "docs", recoveryPage), recoveryHeading)
+	backup, recovery := splitBlocks(t, pagePath(t, recoveryPage), recoveryHeading)
 	for _, page := range manual(t) {
 		blocks := readBlocks(t, page)
-		if len(blocks) == 0 || slices.Contains([]string{securePage, "operations.md", encryptionPage}, filepath.Base(page)) {
+		if len(blocks) == 0 || slices.Contains([]string{securePage, "maintenance.md", encryptionPage}, filepath.Base(page)) {
 			continue // these run with another page, or have tests of their own
 		}
 		switch filepath.Base(page) {
@@ -137,11 +138,27 @@ func requireAddresses(t *testing.T, blocks []block) {
 // manual returns the paths of the README and the pages under docs.
 func manual(t *testing.T) []string {
 	t.Helper()
-	pages, err := filepath.Glob(filepath.Join(sourceTop, "docs", "*.md"))
-	if err != nil || len(pages) == 0 {
+	pages := []string{filepath.Join(sourceTop, "README.md")}
+	err := filepath.WalkDir(filepath.Join(sourceTop, "docs"), func(path string, _ fs.DirEntry, err error) error {
+		if filepath.Ext(path) == ".md" {
+			pages = append(pages, path)
+		}
+		return err
+	})
+	if err != nil || len(pages) == 1 {
 		t.Fatalf("no pages of the manual were found: %v", err)
 	}
-	return append([]string{filepath.Join(sourceTop, "README.md")}, pages...)
+	return pages
+}
+
+// pagePath returns the path of the manual's page with a file name such as "dns.md".
+func pagePath(t *testing.T, name string) string {
+	t.Helper()
+	found := slices.DeleteFunc(manual(t), func(path string) bool { return filepath.Base(path) != name })
+	if len(found) != 1 {
+		t.Fatalf("want one page named %s, but the manual has %q", name, found)
+	}
+	return found[0]
 }
 
 func readPage(t *testing.T, page string) string {

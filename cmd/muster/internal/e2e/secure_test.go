@@ -39,7 +39,7 @@ func TestE2ESecureCluster(t *testing.T) {
 	platformtest.RequireLinux(t, "GNU sed and additional loopback addresses")
 	parallel.Long(t)
 	t.Parallel()
-	blocks := readBlocks(t, filepath.Join(sourceTop, "docs", trialPage))
+	blocks := readBlocks(t, pagePath(t, trialPage))
 	if commands := regexp.MustCompile(`(?m)^(bin/muster|for|until) `).FindAllString(blocks[0].commands, -1); len(commands) != 5 {
 		t.Errorf("the cluster needs %d commands", len(commands))
 	}
@@ -67,7 +67,7 @@ func TestE2ESecureCluster(t *testing.T) {
 	}
 	finish := c.use(t)
 	last := len(blocks) - 1
-	for _, b := range slices.Concat(blocks[1:2], readBlocks(t, filepath.Join(sourceTop, "docs", encryptionPage))) {
+	for _, b := range slices.Concat(blocks[1:2], readBlocks(t, pagePath(t, encryptionPage))) {
 		tour.run(t, b)
 	}
 	c.expectRenewed(t)

@@ -30,8 +30,8 @@ func TestTroubleshootingNamesRealMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	var pages string
-	for _, name := range []string{"troubleshooting.md", "diagnostics-reference.md", "encryption.md", "upgrading.md"} {
-		pages += readPage(t, filepath.Join(sourceTop, "docs", name))
+	for _, name := range []string{"troubleshooting.md", "diagnostics.md", "encryption.md", "upgrading.md"} {
+		pages += readPage(t, pagePath(t, name))
 	}
 	// Commands, and messages from the operating system or the standard library.
 	exempt := regexp.MustCompile(`^(muster |too many open files|connection refused|certificate is valid for)`)

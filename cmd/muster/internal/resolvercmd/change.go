@@ -93,7 +93,7 @@ func (r *runner) plan(ctx context.Context) (p *plan, err error) {
 
 func (r *runner) install(ctx context.Context) error {
 	if !r.isActive(ctx, "systemd-resolved") {
-		return errors.New("systemd-resolved is not running; for other resolvers, see docs/dns.md#forwarding-to-muster")
+		return errors.New("systemd-resolved is not running; for other resolvers, see docs/guides/dns.md#forwarding-to-muster")
 	}
 	if err := r.checkAgent(ctx); err != nil {
 		return err

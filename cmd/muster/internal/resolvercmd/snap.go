@@ -29,7 +29,7 @@ func (r *runner) checkSnap(ctx context.Context) error {
 	case r.undo:
 	case r.isActive(ctx, snapUnit), settings != "" && !r.isActive(ctx, "docker"):
 		return fmt.Errorf("-docker does not support Docker's snap, which ignores %s; "+
-			"run the command without -docker, and then follow docs/dns.md#dockers-snap", dockerPath)
+			"run the command without -docker, and then follow docs/guides/dns.md#dockers-snap", dockerPath)
 	}
 	return nil
 }

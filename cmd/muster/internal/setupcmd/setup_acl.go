@@ -117,8 +117,8 @@ func (r *setupACLRunner) Run(streams cli.Streams, args []string) error {
 			switch status, _ := errors.AsType[api.StatusError](err); status.Code {
 			case http.StatusForbidden:
 				return cli.WithAdvice(err, fmt.Sprintf("%s must contain the secret of one of this cluster's management tokens.\n"+
-					"If a restored snapshot lacks that token, see docs/recovery.md#the-management-token.\n"+
-					"If the snapshot is from another cluster, see docs/recovery.md#creating-a-staging-cluster.\n", server.token))
+					"If a restored snapshot lacks that token, see docs/operations/recovery.md#the-management-token.\n"+
+					"If the snapshot is from another cluster, see docs/operations/recovery.md#creating-a-staging-cluster.\n", server.token))
 			case http.StatusBadRequest, http.StatusUnauthorized:
 				return err
 			}

@@ -129,7 +129,7 @@ func (r *setupRecoverRunner) Run(streams cli.Streams, args []string) error {
 	if err := c.finish(); err != nil {
 		return fmt.Errorf("the recovery is unfinished; fix the cause, and run this command again: %w", err)
 	}
-	fmt.Fprintf(streams.Out, "Recovered the cluster to its state of %s. For the remaining steps, see docs/recovery.md#after-the-recovery.\n",
+	fmt.Fprintf(streams.Out, "Recovered the cluster to its state of %s. For the remaining steps, see docs/operations/recovery.md#after-the-recovery.\n",
 		c.meta.At.UTC().Format(time.RFC3339))
 	return nil
 }
@@ -213,7 +213,7 @@ func (c *recovery) checkHosts(recorded bool) (resumed bool, err error) {
 		case resumed:
 		case status == hostHasData:
 			return false, cli.WithAdvice(fmt.Errorf("%s has Raft data, which may be newer than the snapshot, so no host was changed", name),
-				"If the cluster has no leader, see docs/recovery.md#recovering-from-a-surviving-server.\n"+
+				"If the cluster has no leader, see docs/operations/recovery.md#recovering-from-a-surviving-server.\n"+
 					"To give that data up, run \"sudo systemctl disable --now muster\" there, and move "+dataDir+"/raft away.\n")
 		case status == hostRunning:
 			return false, fmt.Errorf(`an agent is running on %s, so no host was changed; run "sudo systemctl disable --now muster" there`, name)

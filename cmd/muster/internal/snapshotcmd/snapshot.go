@@ -168,7 +168,7 @@ func restoreCommand() *cli.Command {
 		MaxArgs:   1,
 		Details: `Replaces the state on all servers and discards the changes made since the snapshot.
 However, service instances that are currently registered with an agent, or on a shared
-node (see docs/shared-nodes.md), stay registered. Current drains and the Raft
+node (see docs/guides/shared-nodes.md), stay registered. Current drains and the Raft
 configuration are unchanged too. To be able to roll back, save a snapshot first. Use - to
 read from standard input. To get only some keys back, use "muster kv export -snapshot".
 
