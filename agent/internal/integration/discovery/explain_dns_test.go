@@ -32,7 +32,7 @@ func TestWhyDNS(t *testing.T) {
 	}{
 		{"web.service.consul", "", "NOERROR", 2, `dns_config.service_ttl of "web"`, "", []string{
 			"down: service check up is critical",
-			"far: its address is a host name, which is returned as a CNAME only if no other instance has an IP address",
+			"far: its address is a host name, which is returned as a CNAME only if no active instance has an IP address",
 			"same: another instance has the same address"}, "UDP without EDNS: dns_config.udp_answer_limit = 1"},
 		{"v2.web.service.consul.", "srv", "NOERROR", 3, `dns_config.service_ttl of "web"`, "", []string{
 			"down: service check up is critical", `same: it lacks the tag "v2"`}, "UDP without EDNS: dns_config.udp_answer_limit = 1"},
