@@ -131,7 +131,7 @@ func TestAgentRefuses(t *testing.T) {
 		{register, "", 400, "Request decode failed: EOF"},
 		{register, "[]", 400, "Request decode failed: json: cannot unmarshal …"},
 		{register, `{"Node":"n","Address":"a","Colour":1}`, 400, `Request decode failed: json: unknown field "Colour"`},
-		{register, `{"Node":"n","Address":"a","Service":{"Service":"s","Ports":[]}}`, 400, `Request decode failed: json: unknown field "Ports"`},
+		{register, `{"Node":"n","Address":"a","Service":{"Service":"s","Sockets":[]}}`, 400, `Request decode failed: json: unknown field "Sockets"`},
 		{register, `{"Node":"n","Address":"a","Service":{"Service":"s","Port":1e3}}`, 400, "Request decode failed: json: cannot unmarshal …"},
 		{register, `{"Node":"n","Address":"a","Partition":"p"}`, 400, `Invalid request body: "Partition" - Partitions are a Consul Enterprise feature`},
 		{register, `{"Address":"a"}`, 500, "Must provide node"},
