@@ -170,7 +170,7 @@ func (c *cluster) lead(servers []*server, do func(s *server) error) *server {
 	}
 }
 
-// put puts a number into the log.
+// put writes a number to the Raft log through the leader, and returns that leader.
 func (c *cluster) put(number uint64, servers ...*server) *server {
 	c.t.Helper()
 	return c.lead(servers, func(s *server) error {
@@ -283,7 +283,8 @@ func TestThreeServers(t *testing.T) {
 	})
 	c.reach(49, rest...)
 
-	// The entries that the first server misses are cut from the log by now.
+	// The snapshot has removed from the log the entries that the first server has missed. That
+	// server must therefore catch up from the snapshot.
 	c.servers = rest
 	back := c.start(first.id)
 	c.reach(49, back)

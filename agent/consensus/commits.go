@@ -15,6 +15,9 @@ import (
 // that was just written. As soon as a follower has acknowledged all entries that it was sent,
 // commits therefore sends it a commit notice. A notice is an ordinary AppendEntries request without
 // entries, whose previous entry is one that the follower has.
+//
+// A shorter CommitTimeout is no alternative: at 10 ms, it would permanently cost about 3% of a CPU
+// core.
 type commits struct {
 	transport *transport
 	wake      chan struct{} // wakes run, for example when a follower has responded
@@ -22,7 +25,8 @@ type commits struct {
 	mu        sync.Mutex
 	term      uint64 // the term to which the data in followers belongs
 	followers map[raft.ServerID]*followerState
-	// lastAck is when any follower last acknowledged a request, on the node's clock.
+	// lastAck is the time of the latest acknowledgment from any follower, on the node's monotonic
+	// clock.
 	lastAck time.Duration
 	awaited uint64 // the highest index passed to Announce
 }
@@ -43,7 +47,8 @@ func newCommits(t *transport) *commits {
 
 // Announce tells the leader that a follower is waiting to apply the entry at index. Until the
 // followers have been sent that commit index, the leader skips the usual pause between commit
-// notices.
+// notices. Otherwise that pause would limit an etcd or ZooKeeper client that writes sequentially
+// through a follower to 200 writes per second.
 func (n *Node) Announce(index uint64) {
 	c := n.transport.commits
 	c.mu.Lock()
@@ -194,8 +199,8 @@ func (c *commits) sendNotice(id raft.ServerID, target raft.ServerAddress, f *fol
 	t := c.transport
 	var entry raft.Log
 	err := t.stores.log.GetLog(index, &entry)
-	// The notice is valid if this server is the leader of term at any moment after index was
-	// committed. It is therefore harmless if leadership is lost after this check.
+	// Leadership may be lost right after this check, which is harmless. A commit notice is valid if
+	// its sender was the leader of term at any moment after index was committed.
 	if err == nil && t.stores.blocked() == nil && t.raft.State() == raft.Leader && t.raft.CurrentTerm() == term {
 		_ = t.appendOnce(id, target, &raft.AppendEntriesRequest{
 			RPCHeader: t.header(), Term: term,

@@ -33,7 +33,8 @@ func (n *Node) compactLog(grown <-chan struct{}) {
 	}
 }
 
-// growthSignal notifies compactLog after every compactCheckBytes of applied entries.
+// growthSignal makes compactLog check the log's size each time that another compactCheckBytes of
+// entries have been applied.
 type growthSignal struct {
 	grown chan struct{}
 	bytes int // used only by Raft's state machine goroutine

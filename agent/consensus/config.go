@@ -50,8 +50,9 @@ type Config struct {
 	// Outdate before it switches to the log's own directory, which happens once for each Raft
 	// directory. It may be nil.
 	Outdate func() error
-	// Stored is called before the state machine receives its first entry. last is the index of the
-	// last stored entry that follows the snapshot, or zero if there is none. Stored may be nil.
+	// Stored tells the caller how much of the log the state machine will replay at startup. It is
+	// called before the state machine receives its first entry. last is the index of the last
+	// stored entry after the snapshot, or zero if there is none. Stored may be nil.
 	Stored func(last uint64)
 	// Replayed is called once, one to two seconds after the state machine has applied all entries
 	// that were stored at startup. The server allocates less from then on, so this is a good time

@@ -34,8 +34,8 @@ func (t *transport) prepareAppend(request *raft.AppendEntriesRequest) error {
 	if request.PrevLogEntry > snapshot.Index || snapshot.Index == 0 || request.Term < t.raft.CurrentTerm() || t.raft.AppliedIndex() < snapshot.Index {
 		return nil
 	}
-	// The entries that the snapshot covers are committed. Every later leader has the same committed
-	// entries, so Raft does not have to compare them.
+	// Remove the entries that this server's snapshot covers, instead of letting Raft compare them
+	// with the log. Those entries are committed, so every later leader has the same ones.
 	covered := min(snapshot.Index-request.PrevLogEntry, uint64(len(request.Entries)))
 	index, term := request.PrevLogEntry, request.PrevLogTerm
 	if covered > 0 {
@@ -48,8 +48,10 @@ func (t *transport) prepareAppend(request *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// prepareInstall reports whether Raft should install the snapshot in request. If it returns false,
-// it discards the snapshot's data and responds to the call itself.
+// prepareInstall reports whether Raft should install the snapshot in request. The snapshot is not
+// needed if this server has already applied the snapshot's last entry, or has that entry in its
+// log. If prepareInstall returns false, it discards the snapshot's data and responds to the call
+// itself.
 func (t *transport) prepareInstall(call raft.RPC, request *raft.InstallSnapshotRequest) bool {
 	// Pass a heartbeat through Raft's main loop first. That makes Raft check the request's term,
 	// and it waits until Raft has processed all earlier requests.
@@ -87,7 +89,8 @@ func (t *transport) logContains(index, term uint64) bool {
 }
 
 // beginInstall records that a snapshot install is in progress. It returns the channel on which Raft
-// must respond. That response is forwarded to the channel to, and ends the install.
+// must respond. When Raft responds, the install counts as finished, and the response is forwarded
+// to the channel in the parameter "to".
 func (t *transport) beginInstall(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 	from, done := make(chan raft.RPCResponse, 1), make(chan struct{})
 	t.install = done

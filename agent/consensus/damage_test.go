@@ -90,8 +90,8 @@ func TestDamageIsRefused(t *testing.T) {
 	whole, snapshots := stored(t)
 	for _, c := range []struct {
 		name   string
-		damage func(t *testing.T, db, newest, older string) // paths; db is raft.db
-		file   string                                       // what the error names, below the folder
+		damage func(t *testing.T, db, newest, older string) // takes the paths of raft.db and of the two snapshots
+		file   string                                       // the file that the error must name, relative to the Raft directory
 		says   string
 	}{
 		{"votes are no votes", func(t *testing.T, db, _, _ string) {
@@ -170,7 +170,7 @@ func TestDamageIsRefused(t *testing.T) {
 			dir := copied(t, whole)
 			folder := filepath.Join(dir, snapshotFolder)
 			c.damage(t, filepath.Join(dir, votesFile), filepath.Join(folder, snapshots[0]), filepath.Join(folder, snapshots[1]))
-			for range 2 { // it stays refused
+			for range 2 { // a second start must be refused too
 				_, err := reopen(t, dir)
 				if !errors.Is(err, ErrDamaged) {
 					t.Fatalf("error %v, want damage", err)
@@ -242,7 +242,8 @@ func TestForeignSnapshotFolder(t *testing.T) {
 	}
 }
 
-// A bootstrap that was cut short between its two writes can be done again.
+// A bootstrap can be repeated after a crash between its two writes, which store the term and the
+// first log entry.
 func TestHalfBootstrap(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "raft")
 	s, err := openStores(Config{Dir: dir}, newLogger(slog.New(slog.DiscardHandler)))
@@ -266,7 +267,7 @@ func TestLocked(t *testing.T) {
 	if !errors.Is(err, ErrLocked) || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), filepath.Join(dir, votesFile)) {
 		t.Errorf("a second Open: %v", err)
 	}
-	apply(t, n, 1) // the first is not disturbed
+	apply(t, n, 1) // the first node must keep working
 }
 
 func TestUnwritable(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 // callConn is an outgoing connection, on which this server sends Raft requests.
 type callConn struct {
 	net.Conn
-	// written counts the bytes written since the last response was read, and before counts those
-	// written between the two last responses. Both count toward the read deadline, because two
-	// requests may be in flight.
+	// written counts the bytes written since the last response was read. The field before counts
+	// the bytes written between the last two responses. Two requests may be in flight, so the
+	// deadline for the next response grows with the sum of both fields.
 	written atomic.Int64
 	before  int64
 }

@@ -178,7 +178,7 @@ func TestSlowLink(t *testing.T) {
 		m.net.Throttle(behind.cfg.ID, rate)
 		m.net.Heal()
 		catchUp(1 + values)
-		write() // while it follows
+		write() // more writes, after the follower has caught up
 		catchUp(1 + 2*values)
 	})
 }

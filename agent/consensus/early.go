@@ -11,23 +11,28 @@ import (
 // earlyLog is a log store that sends a leader's new entries to the other voters while the leader is
 // still syncing them to its own disk. A write then waits for one sync instead of two in sequence.
 // Raft sends the same entries again afterwards, and only the responses to Raft's requests count as
-// acknowledgments. DESIGN.md has the conditions under which this is safe.
+// acknowledgments. Such an early request may arrive in any order: it has neither a commit index nor
+// a configuration entry, and its entries and their predecessor all have the request's term. Early
+// requests stop when the term ends or the leader's disk hangs. DESIGN.md has the conditions under
+// which this is safe.
 type earlyLog struct {
 	raft.LogStore
-	// transport is set before Raft starts.
+	// transport sends entries to the followers. It is set before Raft starts.
 	transport *transport
-	// syncTime is a moving average of the duration of StoreLogs. Only Raft's main loop uses it.
+	// syncTime is a moving average of how long StoreLogs takes, which shows whether the disk is
+	// slow. Only Raft's main loop uses it.
 	syncTime time.Duration
 
 	mu sync.Mutex
-	// window holds copies of the most recent entries, without gaps. These entries, and the entry
-	// before them, are all from the current term.
+	// window holds copies of the most recent log entries, without gaps, from which requests to the
+	// followers are built. These entries, and the entry before them, are all from the current term.
 	window  []*raft.Log
 	bytes   int
 	senders map[raft.ServerID]*earlySender
 }
 
-// earlySender tracks the entries that were sent early to one follower in one term.
+// earlySender tracks the entries that one follower was sent in one term before the leader had
+// synced them to its own disk.
 type earlySender struct {
 	term    uint64
 	tried   uint64 // the index of the last entry that was sent early
@@ -112,7 +117,8 @@ func (e *earlyLog) offer(logs []*raft.Log) bool {
 	return true
 }
 
-// send sends the entries in e.window to one follower, until there are no new ones to send.
+// send sends the recent entries in e.window to one follower, before the leader has synced them. It
+// returns when there are no new entries to send.
 func (e *earlyLog) send(id raft.ServerID, s *earlySender) {
 	for {
 		request := e.next(id, s)

@@ -33,7 +33,8 @@ type slowServer struct {
 	syncTime time.Duration
 	node     atomic.Pointer[Node]
 	kill     context.CancelFunc
-	// The faults last until these times, in Unix nanoseconds.
+	// These fields hold the times, in Unix nanoseconds, until which the disk hangs, its writes fail
+	// and its syncs fail.
 	hangs, writesFail, syncsFail atomic.Int64
 	applied                      atomic.Uint64
 }
@@ -155,7 +156,8 @@ func (c *slowCluster) await(what string, done func() bool) {
 	}
 }
 
-// crash stops servers at once, cuts the power of most, and starts them again.
+// crash stops the given servers at the same moment, and starts them again. Most of them also lose
+// their unsynced data, as in a power cut.
 func (c *slowCluster) crash(servers ...*slowServer) {
 	var stopped sync.WaitGroup
 	for _, s := range servers {
@@ -176,7 +178,7 @@ func (c *slowCluster) crash(servers ...*slowServer) {
 	}
 }
 
-// injectFault harms the leader, or less often another server.
+// injectFault injects a random fault, usually at the leader and sometimes at another server.
 func (c *slowCluster) injectFault(tasks *sync.WaitGroup) {
 	leader, other := c.leader(), c.servers[c.random.IntN(len(c.servers))]
 	victim, length := leader, time.Duration(c.random.IntN(900))*time.Millisecond
@@ -270,8 +272,8 @@ func TestWriteWaitsForOneSync(t *testing.T) {
 	})
 }
 
-// Followers receive entries that the leader never stores. No acknowledged write is lost, no refused one takes
-// effect, and the servers agree.
+// In this test, followers receive entries that the leader fails to store. No acknowledged write may
+// be lost, no refused write may take effect, and the servers must agree.
 func TestSlowDiskHistories(t *testing.T) {
 	first := *seedFlag
 	if first == 0 {

@@ -14,7 +14,8 @@ import (
 // a leader refuses to vote for another. The first candidate would therefore be refused by the
 // servers that have not checked their timers yet, and would then wait for another one to two
 // timeouts. This function makes each server check its timer when the timeout expires, and makes a
-// refused candidate try again soon.
+// refused candidate try again soon. Failover can never be faster than the election timeout, because
+// the old leader's lease must expire first.
 func (n *Node) speedUpElections() {
 	timeout := n.cfg.timeout()
 	spread := func(part time.Duration) time.Duration { return rand.N(part) }
@@ -23,7 +24,7 @@ func (n *Node) speedUpElections() {
 	var lost time.Time // the time of the last contact with a leader
 	var term uint64    // the term at this server's last attempt
 	tries := 0
-	due := time.Duration(0) // how long after the timeout the next attempt is due
+	due := time.Duration(0) // how long after the election timeout the next election is due
 	for {
 		select {
 		case <-timer.C:
@@ -59,8 +60,8 @@ func (n *Node) speedUpElections() {
 		}
 		term = now
 		tries++
-		// The pause grows with each attempt, so that the next attempt does not interrupt an
-		// election on a slow disk.
+		// The pause grows with each attempt. On a slow disk, an election takes longer, and the next
+		// attempt must not interrupt it.
 		pause := timeout / electionSpread * time.Duration(tries)
 		due = time.Since(contact) - timeout + pause + spread(pause)
 		timer.Reset(timeout + due - time.Since(contact))

@@ -138,7 +138,7 @@ func TestStoreFails(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		log, stable error
-		call        string // which the fault names in the end
+		call        string // the store call that the fault must finally name
 	}{
 		{"the log", full, nil, "storing entr"},
 		{"term and vote too", full, full, "storing CurrentTerm"},
@@ -216,7 +216,7 @@ func TestStopWhileVoteCannotBeStored(t *testing.T) {
 	})
 }
 
-// A server starts while nothing can be stored, and leads when it can.
+// A server can start while all writes to its stores fail, and becomes the leader once they succeed.
 func TestStartWhileStoresFail(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -301,7 +301,7 @@ func TestDiskHangs(t *testing.T) {
 			queued := begin(func() error { _, err := n.Apply(t.Context(), number(2000)); return err })
 			read := begin(func() error { return n.Verify(t.Context()) })
 
-			time.Sleep(HangLimit - time.Millisecond) // of the bubble's time
+			time.Sleep(HangLimit - time.Millisecond) // in virtual time
 			synctest.Wait()
 			if began, ended := r.count(); !n.Leading() || n.Fault() != nil || began != 1 || ended != 0 {
 				t.Errorf("before the limit: leading %v, fault %v, %d terms, %d ended", n.Leading(), n.Fault(), began, ended)
@@ -359,7 +359,7 @@ func TestSlowDiskDoesNotHang(t *testing.T) {
 		for range 20 {
 			release := d.block()
 			write := begin(func() error { _, err := n.Apply(t.Context(), number(1)); return err })
-			time.Sleep(HangLimit * 3 / 4) // of the bubble's time
+			time.Sleep(HangLimit * 3 / 4) // in virtual time
 			synctest.Wait()
 			if !n.Leading() || n.Fault() != nil {
 				t.Fatalf("leading %v, fault %v", n.Leading(), n.Fault())
@@ -399,7 +399,7 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 		apply(t, nodes[0], 3)
 		release := d.block()
 		write := begin(func() error { _, err := nodes[0].Apply(t.Context(), number(1000)); return err })
-		time.Sleep(HangLimit + 10*BaseTimeout) // of the bubble's time
+		time.Sleep(HangLimit + 10*BaseTimeout) // in virtual time
 		synctest.Wait()
 		var leader *Node
 		for _, n := range nodes {

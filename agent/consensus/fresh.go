@@ -66,8 +66,8 @@ func readFreshness(fs vfs.FS, dir string) (*freshness, error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("cannot read this server's bootstrap promise: %w", err)
 	}
-	// The file's existence marks the server as fresh, even if a crash left the file empty. It is
-	// safe to generate a new nonce then, because no other server has seen the old one.
+	// The existence of the marker file keeps the server from voting, even if a crash left the file
+	// empty. It is safe to generate a new nonce then, because no other server has seen the old one.
 	f.nonce = strings.TrimSpace(string(data))
 	if f.nonce == "" {
 		if err := markFresh(fs, dir); err != nil {
@@ -84,7 +84,8 @@ func (f *freshness) get() (nonce string, fresh bool) {
 	return f.nonce, f.nonce != ""
 }
 
-// clear ends the server's fresh state. It removes the files before it changes the state in memory.
+// clear records that the server is no longer fresh, and so may vote. It removes the marker file and
+// the bootstrap promise before it changes the state in memory.
 func (f *freshness) clear() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -92,8 +93,8 @@ func (f *freshness) clear() error {
 		return nil
 	}
 	if f.dir != "" {
-		// Remove the promise last, because it must hold for as long as the server is marked as
-		// fresh.
+		// Remove the file with the bootstrap promise last. If the server crashes while it still has
+		// the marker file, it is still waiting to bootstrap, and must remember its promise.
 		for _, name := range []string{freshFile, promiseFile} {
 			if err := f.fs.Remove(filepath.Join(f.dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 				return err
@@ -107,7 +108,8 @@ func (f *freshness) clear() error {
 	return nil
 }
 
-// storePromise stores a bootstrap promise, first on disk and then in memory.
+// storePromise stores which initial Raft configuration this server has agreed to, first on disk and
+// then in memory.
 func (f *freshness) storePromise(promise []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -149,10 +151,10 @@ func (n *Node) KeepPromise(promise []byte) error {
 // gave earlier under the same ID. Fresh also returns the nonce that [Node.Admit] requires.
 func (n *Node) Fresh() (nonce string, fresh bool) { return n.fresh.get() }
 
-// Admit allows a fresh server to vote (see [Node.Fresh]). The leader requests this once the server
-// is a non-voter and has caught up, and promotes the server afterwards. The nonce identifies the
-// Raft directory, so that a delayed request cannot admit a server whose directory has been
-// recreated again.
+// Admit allows a server that started without Raft state to vote (see [Node.Fresh]). The leader
+// requests this once the server is a non-voter and has caught up, and promotes the server
+// afterwards. The nonce identifies the Raft directory, so that a delayed request cannot admit a
+// server whose directory has been recreated again.
 func (n *Node) Admit(nonce string) error {
 	have, fresh := n.fresh.get()
 	switch {

@@ -103,13 +103,14 @@ func TestFullDisk(t *testing.T) {
 			}
 		}},
 		{"a truncation", func(_ *testing.T, n *Node) {
-			// It may succeed, in pages that are free within the file.
+			// Ignore the error. The truncation may even succeed, if it fits into space that the
+			// files already have.
 			last, _ := n.stores.log.LastIndex()
 			_ = n.stores.log.DeleteRange(1, last/2)
 		}},
 		{"elections", func(t *testing.T, n *Node) {
-			// Each write that fails deposes the leader. The next may lead, if
-			// the log has free pages for a term, a vote and its first entry.
+			// Each failed write makes the leader step down. The server may win the next election if
+			// its files still have room for a term, a vote and the first entry of the new term.
 			for range 3 {
 				if err := n.raft.Apply(padded(1000, huge), 0).Error(); err == nil {
 					t.Error("a write onto a full disk succeeded")
@@ -130,7 +131,8 @@ func TestFullDisk(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			// First the reserve is reached, and then somebody takes that too.
+			// First fill the disk until only part of the reserve is free, so that commands are
+			// rejected. Then fill it completely.
 			empty := fill(t, disk, 8*mebi)
 			remeasure(n)
 			if _, err := n.Apply(t.Context(), padded(1000, 0)); !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "8.0 MiB free, and a reserve of 12.0 MiB") {
@@ -148,7 +150,8 @@ func TestFullDisk(t *testing.T) {
 			if _, err := n.Apply(t.Context(), padded(1, mebi)); err != nil {
 				t.Fatal(err)
 			}
-			// What failed may take effect; nothing else is missing, or doubled.
+			// The 21 acknowledged writes each added 1, and must have been applied exactly once. The
+			// failed writes each added 1000, and may have taken effect too.
 			sum, _ := machine.state()
 			if sum%1000 != 21 {
 				t.Errorf("with room: %d", sum)
@@ -170,7 +173,7 @@ func restartOnFullDisk(t *testing.T, n *Node, cfg Config, disk string, want uint
 	machine := new(fat)
 	cfg.FSM, cfg.Stream = machine, memnet.New(1, 0).Peer("a")
 	n = open(t, cfg)
-	_ = wait(n) // it may lead, if the log has free pages
+	_ = wait(n) // the server may or may not win, depending on the room in its files
 	empty()
 	await(t, n)
 	if sum, _ := machine.state(); sum != want {

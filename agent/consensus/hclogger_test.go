@@ -20,7 +20,7 @@ func TestLogger(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		log  func(l hclog.Logger)
-		want string // empty: nothing is written
+		want string // the expected log line, or empty if nothing is logged
 	}{
 		{"level and values", func(l hclog.Logger) { l.Warn("failed to contact", "server-id", "b", "time", 5) }, `level=WARN msg="failed to contact" server_id=b time=5`},
 		{"node names", func(l hclog.Logger) {

@@ -13,8 +13,10 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 }
 
 // heartbeat sends a heartbeat, and repeats it on other connections if the response is late. After a
-// lost packet, a TCP connection stalls for much longer than the network takes to recover, so
-// another connection is often faster.
+// lost packet, a TCP connection stalls for at least 200 ms, which could let the lease expire.
+// Another connection is then often faster. The original heartbeat's response still extends the
+// lease if it arrives after a repetition. The leader therefore keeps its lease over a round trip of
+// 200 ms, even with the shortest election timeout.
 func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
 	type result struct {
 		response raft.AppendEntriesResponse

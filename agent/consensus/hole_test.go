@@ -108,8 +108,8 @@ func TestHoleOfARestore(t *testing.T) {
 	whole = withHole(t, whole, snapshot)
 	for _, c := range []struct {
 		name         string
-		first, last  uint64 // what is removed
-		index, count uint64 // of the last entry, and of the numbers
+		first, last  uint64 // the range of entries to remove
+		index, count uint64 // the expected last index, and the expected count of applied numbers
 	}{
 		{"the hole alone", snapshot, snapshot, snapshot + 4, 45},
 		{"older entries too", 3, snapshot - 1, snapshot + 4, 45},
@@ -152,7 +152,7 @@ func TestHoleAboveTheSnapshot(t *testing.T) {
 	}
 }
 
-// Inspect refuses what a start would refuse.
+// Inspect rejects the same damaged data that would keep a server from starting.
 func TestInspectRefusesDamage(t *testing.T) {
 	whole, snapshots := stored(t)
 	whole = outdated(t, whole)

@@ -69,5 +69,6 @@ func lastSegment(t testing.TB, dir string) string {
 	return paths[len(paths)-1]
 }
 
-// written returns the length of a file without its trailing zeros, in whole frames.
+// written returns the length of a log segment without its trailing zeros, rounded up to the
+// alignment of its frames.
 func written(data []byte) int { return (len(bytes.TrimRight(data, "\x00")) + 7) &^ 7 }

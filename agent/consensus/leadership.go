@@ -13,8 +13,8 @@ import (
 
 // leadership holds the node's leadership state that Raft does not track itself.
 type leadership struct {
-	// readyTerm is the Raft term in which this server is the leader and has applied its initial
-	// barrier, or zero.
+	// readyTerm is the Raft term in which this server is the leader and has applied all entries of
+	// earlier leaders, or zero.
 	readyTerm atomic.Uint64
 
 	mu      sync.Mutex
@@ -39,7 +39,8 @@ type leaderTerm struct {
 //   - Its disk neither fails nor hangs.
 func (n *Node) Leading() bool { return n.isLeader() && n.lease.holds() }
 
-// isLeader is like [Node.Leading], but ignores the lease.
+// isLeader is like [Node.Leading], but does not require a valid lease, so another server may
+// already have been elected.
 func (n *Node) isLeader() bool {
 	// The order of these reads matters. Terms only grow, and a server becomes leader at most once
 	// per term. If the state is Leader, and the term that is read afterwards is still the barrier's
@@ -125,8 +126,8 @@ func (n *Node) WhileLeader(ctx context.Context, fn func(ctx context.Context) err
 	return nil
 }
 
-// runInTerm calls fn with a context that is canceled when led ends or ctx is done. It returns the
-// error of fn, or nil if that context was canceled.
+// runInTerm calls fn with a context that is canceled when the period of leadership led ends, or
+// when ctx is done. It returns the error of fn, or nil if that context was canceled.
 func (n *Node) runInTerm(ctx context.Context, led *leaderTerm, fn func(ctx context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -163,8 +164,8 @@ func (n *Node) watchLeadership(observed <-chan raft.Observation) {
 			}
 		case <-n.stores.watch.changed:
 			// A leaderTerm ends when the disk hangs, and a new one begins when the disk recovers
-			// and Raft is still the leader. One signal can stand for both events, so always end the
-			// previous leaderTerm.
+			// and this server is still Raft's leader. The disk may have hung and recovered since
+			// the last signal was read, so always end the previous leaderTerm.
 			n.endTerm(led)
 			led = nil
 			if hanging := n.stores.blocked(); hanging != nil {
@@ -226,8 +227,9 @@ func (n *Node) beginTerm() *leaderTerm {
 	return led
 }
 
-// catchUp commits a barrier, which waits until all entries of earlier leaders are applied. It then
-// commits Config.FirstCommand, if there is one, and publishes led.
+// catchUp prepares a new leader to serve requests. It commits a barrier, an empty log entry, which
+// waits until all entries of earlier leaders are applied. It then commits Config.FirstCommand, if
+// there is one, and makes led the current period of leadership.
 func (n *Node) catchUp(led *leaderTerm) {
 	for led.ctx.Err() == nil {
 		term := n.raft.CurrentTerm()
@@ -257,8 +259,9 @@ func (n *Node) catchUp(led *leaderTerm) {
 	}
 }
 
-// publishTerm makes led the current leadership and wakes the waiting goroutines. It does nothing if
-// led has already ended.
+// publishTerm makes led the current period of leadership, so that this server begins to serve as
+// the leader, and wakes the goroutines that wait for a leader. It does nothing if led has already
+// ended.
 func (n *Node) publishTerm(led *leaderTerm, term uint64) {
 	n.leadership.mu.Lock()
 	defer n.leadership.mu.Unlock()
@@ -271,7 +274,8 @@ func (n *Node) publishTerm(led *leaderTerm, term uint64) {
 	n.notifyLeaderChangeLocked()
 }
 
-// endTerm ends led, which may be nil, and the published leaderTerm if there is one.
+// endTerm ends the period of leadership led, which may be nil. It also ends the period that
+// [Node.publishTerm] has made current, if there is one.
 func (n *Node) endTerm(led *leaderTerm) {
 	n.leadership.mu.Lock()
 	defer n.leadership.mu.Unlock()

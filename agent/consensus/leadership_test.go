@@ -77,7 +77,7 @@ func TestWhileLeader(t *testing.T) {
 				began <- struct{}{}
 				<-ctx.Done()
 				ended <- struct{}{}
-				<-release // slow to end
+				<-release // simulates a leader task that is slow to stop
 				return errors.New("an error of ending, which is no news")
 			})
 		}()
@@ -123,7 +123,7 @@ func TestWhileLeaderReturns(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		fn    func(ctx context.Context) error
-		after func(n *Node, cancel func()) // what happens when the function has begun
+		after func(n *Node, cancel func()) // runs once the WhileLeader function has begun
 		want  error
 	}{
 		{"its function fails", func(context.Context) error { return broken }, func(*Node, func()) {}, broken},

@@ -40,12 +40,13 @@ type lease struct {
 	// until is the time at which the lease ends. It is math.MaxInt64 for a single voter, and zero
 	// if there is no lease.
 	until atomic.Int64
-	// latest is the last value of until that a quorum granted. Unlike until, it is kept after the
-	// lease or the term has ended.
+	// latest is the end of the most recent lease that a quorum granted. Unlike the field until, it
+	// keeps its value after the lease or the term has ended.
 	latest atomic.Int64
 	// wallOrigin is the wall-clock time at which the monotonic clock was zero, in Unix nanoseconds.
 	// It moves forward when the machine is suspended, because the monotonic clock stops during a
-	// suspension.
+	// suspension. Linux's CLOCK_BOOTTIME would count a suspension, but it is not portable, and
+	// needs a system call for each read.
 	wallOrigin atomic.Int64
 
 	mu        sync.Mutex
@@ -95,7 +96,8 @@ func (l *lease) holds() bool {
 	return int64(now) < l.until.Load()
 }
 
-// valid is like [lease.holds], but does not check whether the machine was suspended.
+// valid reports whether the lease has not expired. Unlike [lease.holds], it does not check whether
+// the machine was suspended.
 func (l *lease) valid() bool { return int64(l.clock()) < l.until.Load() }
 
 // readClocks returns the monotonic time, and how far the wall clock has moved ahead of the
@@ -142,8 +144,8 @@ func (l *lease) left() time.Duration {
 	return max(0, time.Duration(until)-l.clock())
 }
 
-// silence returns the time since a quorum last renewed an expired lease. It returns zero if the
-// lease is valid, or if there is no lease in this term.
+// silence returns the time since a quorum last renewed the lease, if the lease has expired. It
+// returns zero if the lease is valid, or if there has been no lease in this term.
 func (l *lease) silence() time.Duration {
 	until := l.until.Load()
 	if l.holds() || until <= 0 {
@@ -246,16 +248,19 @@ func (l *lease) recordMatch(term uint64, id string, sent time.Duration, index ui
 func (l *lease) recordFresh(term uint64, id string, sent time.Duration) {
 	l.updatePeer(term, id, func(peer *peerAcks) {
 		peer.lastAcked, peer.until, peer.round = max(peer.lastAcked, sent), never, 0
-		// The response to a request from before the promotion can be older than the admission.
+		// Ignore a response to a request that was sent before the server's promotion to voter. The
+		// server may have sent that response before it was admitted, so the response would be
+		// outdated.
 		if !peer.fresh && sent > peer.promoted {
 			peer.fresh, peer.match = true, 0
 		}
 	})
 }
 
-// recordPromotion records that a server is about to become a voter, and has therefore been
-// admitted. Without this record, the server would count as fresh until its next heartbeat. If it
-// really is still fresh, its next response says so.
+// recordPromotion records that a server is about to become a voter. Only an admitted server is
+// promoted, so the leader stops treating the server as one without Raft state (see [Node.Fresh]),
+// instead of waiting for its next heartbeat response. If the server really has no Raft state, that
+// response says so.
 func (l *lease) recordPromotion(term uint64, id string) {
 	l.updatePeer(term, id, func(peer *peerAcks) { peer.fresh, peer.promoted = false, l.clock() })
 }
@@ -309,10 +314,10 @@ func (l *lease) end() time.Duration {
 	return max(0, time.Duration(l.quorumValue(func(peer *peerAcks) int64 { return int64(peer.until) })))
 }
 
-// quorumValue returns the highest value that a quorum of the voters has reached, where value
-// extracts the value of one follower. This server counts as having reached every value. The result
-// is the constant never if this server is not a voter, or if too few followers have responded. The
-// caller must hold l.mu.
+// quorumValue returns the highest value that a quorum of the voters has reached, where the function
+// value returns the value of one follower, such as the end of its promise not to vote. This server
+// counts as having reached every value. The result is the constant never if this server is not a
+// voter, or if too few followers have responded. The caller must hold l.mu.
 func (l *lease) quorumValue(value func(*peerAcks) int64) int64 {
 	var values []int64
 	voter := false

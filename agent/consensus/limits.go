@@ -74,7 +74,8 @@ const (
 	maxCompactBackoff = 30 * time.Second
 
 	// HangLimit is how long a call to a store may block before the disk counts as hung. A server
-	// with a hung disk stops acting as leader.
+	// with a hung disk stops acting as leader. Its pending requests time out, and new ones fail
+	// immediately. If it is still the leader when the disk responds, it resumes its work.
 	HangLimit = 2 * time.Second
 
 	// storeRetry is the pause before a failed write that Raft cannot do without, such as a term or
@@ -100,7 +101,8 @@ const (
 	socketBytes = 8 << 20
 
 	// busyTimeout is how long an incoming request waits for Raft's main loop if the previous
-	// request has already timed out there. The first request waits for transportTimeout.
+	// request has timed out while waiting for that loop. Otherwise a request waits for
+	// transportTimeout.
 	busyTimeout = time.Second
 
 	// batchBytes is the size above which entries are split into several requests. Each request must
@@ -121,8 +123,9 @@ const (
 	// pooledConnections is how many idle connections are kept for each server.
 	pooledConnections = 5
 
-	// nudge is the amount by which [Node.triggerElection] briefly raises Raft's timeouts. Lowering
-	// them again makes Raft check its timer immediately.
+	// nudge is the amount by which [Node.triggerElection] briefly raises Raft's timeouts. Raft
+	// checks its election timer whenever a timeout is lowered, so restoring the timeouts triggers
+	// that check.
 	nudge = time.Millisecond
 
 	// leasePart divided by leaseWhole is the fraction of a follower's election timeout for which
@@ -165,8 +168,9 @@ const (
 	heartbeatRetryDivisor = 5
 	heartbeatFinalWait    = 4
 
-	// leaseStep is the minimum amount by which an acknowledged entry must extend the lease before
-	// the lease is recomputed. Most writes therefore skip that cost.
+	// leaseStep is the least amount by which a follower's acknowledgment of entries must extend the
+	// leader's lease for the lease to be recomputed. Most writes extend it by less, and so skip
+	// that cost.
 	leaseStep = 10 * time.Millisecond
 
 	// suspendLimit is how far the wall clock may move ahead of the monotonic clock before the
@@ -188,7 +192,8 @@ const (
 	catchUpLimit = time.Second
 	catchUpPause = 5 * time.Millisecond
 
-	// appliedPollInterval is how often [Node.WaitTarget] checks for committed entries that Raft
-	// does not pass to the state machine, because those cause no notification.
+	// appliedPollInterval is how often [Node.WaitTarget] polls the commit index. Raft does not pass
+	// some entries to the state machine, such as barriers, so nothing signals when those are
+	// committed.
 	appliedPollInterval = 5 * time.Millisecond
 )

@@ -10,7 +10,11 @@ import (
 
 // AddVoter adds a server to the configuration as a voter, or promotes a non-voter. It works only on
 // the leader. It returns the same errors as [Node.Apply], or an error that says why the new
-// configuration is invalid. The caller must first admit a fresh server; see [Node.Admit].
+// configuration is invalid. If the server started without Raft state, the caller must admit it
+// first; see [Node.Admit].
+//
+// Raft commits the change with the quorum of the previous configuration. Adding an unreachable
+// server as the second voter therefore succeeds, and leaves the cluster without a quorum.
 func (n *Node) AddVoter(ctx context.Context, id string) error {
 	err := n.reconfigure(ctx, func() raft.Future {
 		n.lease.recordPromotion(n.raft.CurrentTerm(), id)

@@ -116,7 +116,8 @@ func TestLogOfAnOlderVersionMoves(t *testing.T) {
 			}
 			return nil
 		}
-		// Some changes can wait.
+		// The start may succeed despite the failure, because it can postpone some changes to the
+		// files.
 		if s, err := openStores(cfg, hclog.NewNullLogger()); err == nil {
 			_ = s.close()
 		} else if !errors.Is(err, errDisk) || errors.Is(err, ErrDamaged) {
@@ -210,7 +211,9 @@ func TestEveryLostPageOfAnOlderVersion(t *testing.T) {
 				spoil(data[number*page:(number+1)*page], loss, uint64(number))
 				return data
 			})
-			// Losing the head of the last commit is like a crash before it.
+			// One of the 60 numbers may be missing without an error. If the lost page is the meta
+			// page of bolt's last commit, the file looks as if the server had crashed before that
+			// commit.
 			count, err := reopen(t, dir)
 			if err == nil && count < 59 || err != nil && !errors.Is(err, ErrDamaged) {
 				t.Errorf("page %d of %s: %d numbers, %v", number, loss, count, err)

@@ -72,8 +72,9 @@ func Open(cfg Config) (*Node, error) {
 		return nil, errors.Join(err, stores.close(), cfg.Stream.Close())
 	}
 	if _, fresh := stores.fresh.get(); fresh {
-		// A fresh server cannot win an election. Without the pre-vote, it would keep raising its
-		// term.
+		// A server that started without Raft state may not vote yet, so it cannot win an election.
+		// Force the pre-vote on, because the server would otherwise raise its term with each
+		// attempt.
 		config.PreVoteDisabled = false
 	}
 	n := &Node{
@@ -115,8 +116,8 @@ func Open(cfg Config) (*Node, error) {
 	n.watcher.Go(n.speedUpElections)
 	n.watcher.Go(func() { n.transport.commits.run(n.applied.changes, n.stopping) })
 	n.watcher.Go(func() { n.notifyReplayed(last) })
-	// compactLog is not in n.watcher, because it can block on the disk, and Stop waits for
-	// n.watcher without a timeout.
+	// Stop waits for the goroutines in n.watcher without a timeout. compactLog can block on a hung
+	// disk, so it runs in n.calls instead, for which the wait is limited.
 	n.calls.Go(func() { n.compactLog(grown) })
 	n.calls.Go(n.shortenPromise)
 	if n.onlyVoter() {
@@ -144,8 +145,9 @@ func startRaft(config *raft.Config, fsm *watchedFSM, s *stores, transport *trans
 	return nil, fmt.Errorf("cannot start Raft: %w", err)
 }
 
-// restored is called after the state machine has loaded a snapshot. Raft's main loop is blocked
-// during the call.
+// restored is called after the state machine has loaded a snapshot. It clears any conflict between
+// the previous snapshot and the leader's log, and removes the log entries that may contradict the
+// new snapshot. Raft's main loop is blocked during the call.
 func (n *Node) restored() {
 	n.transport.forked.Store(false)
 	n.stores.dropUnverified()
@@ -187,9 +189,9 @@ func (n *Node) BootstrapServers(ids []string) (fresh bool, err error) {
 	if !fresh {
 		return false, nil
 	}
-	// The server had no Raft state, so it has given no vote or acknowledgment that it could
-	// contradict, and may now vote. If a crash leaves the marker file in place, finishBootstrap
-	// removes it at the next start.
+	// Remove the marker file that keeps this server from voting. The server belongs to a new
+	// cluster, so it has given no vote or acknowledgment that it could contradict. If a crash
+	// leaves the marker file in place, finishBootstrap removes it at the next start.
 	if err := n.fresh.clear(); err != nil {
 		return true, fmt.Errorf("cannot bootstrap the cluster: %w", err)
 	}
@@ -298,7 +300,8 @@ func (n *Node) TakeSnapshot(ctx context.Context) error {
 //
 // The leader replaces its own state before any follower has the snapshot. If it loses leadership in
 // between, it cannot follow the next leader; see [Node.Forked]. The safe way to replace the state
-// is a command in the log.
+// is a command in the log, so this method is used only while servers of earlier releases are
+// present.
 //
 // The caller must first verify that the state machine can restore the snapshot, because Raft ends
 // the process if the restore fails.

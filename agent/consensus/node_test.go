@@ -196,7 +196,7 @@ func TestReplayAfterRestart(t *testing.T) {
 		t.Fatalf("Bootstrap of a server with state: %v, %v", fresh, err)
 	}
 	await(t, n)
-	// Leading means that all of the log is applied.
+	// Once the server leads, it must have applied its whole log.
 	if sum, count := machine.state(); sum != 5050 || count != 100 {
 		t.Errorf("after the restart: sum %d of %d numbers", sum, count)
 	}
@@ -250,7 +250,7 @@ func TestSnapshotByThreshold(t *testing.T) {
 			defer stop(t, n)
 			bootstrap(t, n)
 			apply(t, n, 60)
-			time.Sleep(3 * time.Second) // of the bubble's time
+			time.Sleep(3 * time.Second) // in virtual time
 			synctest.Wait()
 			first, err := n.stores.log.FirstIndex()
 			if err != nil || first < 50 {
@@ -345,7 +345,7 @@ func TestStopHanging(t *testing.T) {
 		_, err := n.Apply(context.Background(), number(1))
 		result <- err
 	}()
-	for n.raft.AppliedIndex() < 4 { // handed to the state machine
+	for n.raft.AppliedIndex() < 4 { // until Raft has queued the entries for the state machine
 		runtime.Gosched()
 	}
 	if err := n.Stop(); err == nil || !strings.Contains(err.Error(), "cannot stop Raft") {
@@ -361,7 +361,8 @@ type pendingFuture chan error
 
 func (f pendingFuture) Error() error { return <-f }
 
-// Raft never completes a change that is committed but not yet applied at its shutdown.
+// Stop must return although Raft never completes a membership change that is committed but not yet
+// applied when Raft shuts down.
 func TestStopEndsAbandonedMembershipChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := open(t, alone("", new(counter)))

@@ -10,24 +10,27 @@ import (
 // have promised to a leader; see [promise]. If the key is absent, that timeout is BaseTimeout.
 var keyTimeout = []byte("ElectionTimeout")
 
-// timeoutMark is the prefix of the promised timeout in a heartbeat response. Both are sent in the
-// header field for the sender's address, which Raft does not use in responses.
+// timeoutMark precedes the election timeout that a follower reports in its heartbeat response. The
+// mark and the timeout are sent in the header field for the sender's address, which Raft does not
+// use in responses.
 const timeoutMark = "timeout\x00"
 
 // promise holds the time for which a follower refuses to vote after it has acknowledged a
 // heartbeat. The leader's lease relies on that time. It is tracked explicitly because servers can
 // have different election timeouts, and a server can restart with a shorter one.
 type promise struct {
-	// timeout is the time that this server reports to leaders in its heartbeat responses.
+	// timeout is how long this server refuses to vote after it has acknowledged a heartbeat. The
+	// server reports this time to the leader in its heartbeat responses.
 	timeout time.Duration
-	// inherited is the timeout that the previous process promised. The server does not vote until
-	// that much time has passed since it started.
+	// inherited is the election timeout of this server's previous process, on which a leader's
+	// lease may still rely. After its start, the server does not vote until this time has passed.
 	inherited time.Duration
 }
 
-// loadPromise returns the promise for the configured election timeout. If that timeout is longer
-// than the stored one, loadPromise stores it first, so that the promise survives a restart. If that
-// write fails, as on a full disk, the server promises only the stored timeout.
+// loadPromise returns how long this server will refuse to vote after contact with a leader, which
+// is normally the configured election timeout. If that timeout is longer than the stored one,
+// loadPromise stores it first, so that the next process honors it too. If that write fails, as on a
+// full disk, the server promises only the stored timeout.
 func (s *stores) loadPromise(timeout time.Duration) promise {
 	stored, _ := s.disk.Stable.GetUint64(keyTimeout)
 	previous := min(max(time.Duration(stored), BaseTimeout), MaxMultiplier*BaseTimeout)
@@ -37,8 +40,9 @@ func (s *stores) loadPromise(timeout time.Duration) promise {
 	return promise{timeout: timeout, inherited: previous}
 }
 
-// shortenPromise waits until the previous process's promise has expired, and then stores the
-// current timeout. It does nothing unless the current timeout is shorter.
+// shortenPromise stores the current election timeout if it is shorter than the previous process's.
+// It first waits until the longer timeout has passed, because a leader's lease may rely on that
+// timeout until then.
 func (n *Node) shortenPromise() {
 	p := n.transport.promise
 	if p.timeout >= p.inherited {

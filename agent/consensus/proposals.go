@@ -15,22 +15,24 @@ import (
 type proposals struct {
 	mu      sync.Mutex
 	pending map[*proposal]struct{}
-	// noneDueBefore is a time before which no pending command becomes overdue. Until then, overdue
-	// skips its search.
+	// noneDueBefore is a time before which no pending command becomes overdue. Until that time, the
+	// method overdue need not search the pending commands.
 	noneDueBefore time.Time
 }
 
 // proposal is a command that is being submitted to Raft.
 type proposal struct {
-	// due is the time at which the command becomes overdue. It is guarded by proposals.mu.
+	// due is the time from which the command's client may have received an error, which makes the
+	// command overdue. It is guarded by proposals.mu.
 	due time.Time
 	// queued is closed when the command has been queued in Raft, which fixes its order. done is
 	// closed when the command has been applied. Both are also closed if the command fails.
 	queued, done chan struct{}
 }
 
-// newProposal returns a proposal with its due time. That is the attempt's expiry if another agent
-// has set one, or else the deadline of ctx, or else ApplyTimeout from now.
+// newProposal returns a proposal for a command, with the time at which the command's client may
+// give up. That time is the expiry of a if another agent has set one, or else the deadline of ctx,
+// or else ApplyTimeout from now.
 func newProposal(ctx context.Context, a *attempt.Attempt) *proposal {
 	p := &proposal{queued: make(chan struct{}), done: make(chan struct{})}
 	if a.Inherited() {
@@ -43,9 +45,9 @@ func newProposal(ctx context.Context, a *attempt.Attempt) *proposal {
 	return p
 }
 
-// admit starts to track p, and waits until all commands that are already overdue have been queued
-// in Raft. It returns false if p itself is overdue. Once admitted, a command does not expire, even
-// if it then waits for a slow disk.
+// admit starts to track the command p. It then waits until Raft has queued all overdue commands,
+// whose clients may already have received an error. It returns false if p itself is overdue. Once
+// admitted, a command does not expire, even if it then waits for a slow disk.
 func (q *proposals) admit(p *proposal) bool {
 	overdue := q.overdue()
 	if !q.track(p) {
@@ -73,7 +75,8 @@ func (q *proposals) track(p *proposal) bool {
 	return true
 }
 
-// abandon makes p overdue, because its caller is about to report an error.
+// abandon records that the caller of p is about to report an error. Later commands must then wait
+// until p is queued in Raft, so that p cannot overwrite them.
 func (q *proposals) abandon(p *proposal) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -99,10 +99,10 @@ func randomHistory(t *testing.T, dir string, seed uint64) {
 		}
 	}
 
-	// Writers and readers.
+	// Start the clients that write and read during the faults.
 	ctx, cancel := context.WithCancel(context.Background())
 	var clients sync.WaitGroup
-	var mu sync.Mutex // held to look at a node that may be started anew
+	var mu sync.Mutex // held while a node is used, because it may be restarted
 	nodes := func() []*Node {
 		mu.Lock()
 		defer mu.Unlock()

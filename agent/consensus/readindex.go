@@ -47,6 +47,10 @@ func (n *Node) visibleIndex() uint64 { return max(n.raft.CommitIndex(), n.applie
 
 // WaitApplied waits until the state machine has applied all entries up to index. It returns
 // ErrNotApplied if ctx is done first, and ErrStopped if the node stops.
+//
+// Raft's own AppliedIndex would not do, because it includes entries that are only queued for the
+// state machine. WaitApplied also waits until index is known to be committed, so that it never
+// allows a read of uncommitted data.
 func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 	return n.WaitTarget(ctx, func() uint64 { return index })
 }
@@ -90,8 +94,8 @@ func notApplied(ctx context.Context, index uint64) error {
 // those types.
 func (n *Node) hasApplied(index uint64) bool {
 	if n.raft.CommitIndex() < index {
-		// A restored snapshot may be ahead of the commit index, but only a leader can confirm that
-		// it is committed.
+		// The entry at index is not known to be committed. A restored snapshot may already contain
+		// it, but only a leader can confirm that the snapshot is committed.
 		return false
 	}
 	done := n.applied.index.Load()

@@ -87,8 +87,8 @@ func (t *transport) queue(call raft.RPC) {
 	}
 }
 
-// queueWait returns how long the next incoming request may wait for Raft. That time is shorter if
-// the previous request has timed out.
+// queueWait returns how long the next incoming request may wait for Raft's main loop. That time is
+// shorter if the previous request has timed out there.
 func (t *transport) queueWait() time.Duration {
 	if t.busy {
 		return busyTimeout
@@ -152,8 +152,9 @@ func (t *transport) receiveHeartbeat(request *raft.AppendEntriesRequest) (respon
 	if !t.recordHeartbeat(request.Term) {
 		return nil, errBusy
 	}
-	// Read the term after recording the contact. An election that began before the contact has then
-	// already raised the term, and this check notices it.
+	// Read the term only after recording the contact with the leader. If this server started an
+	// election before that contact, the election has already raised the term, and this check
+	// notices it.
 	if t.raft.CurrentTerm() == request.Term && t.raft.State() == raft.Follower {
 		select {
 		case t.heartbeats <- request:
@@ -179,8 +180,9 @@ func (t *transport) recordContact(term uint64) {
 	}
 }
 
-// promised reports whether this server must still refuse to vote, because a leader's lease may rely
-// on its last acknowledgment.
+// promised reports whether this server must still refuse to vote, because less than an election
+// timeout has passed since its last contact with a leader. That leader's lease may rely on the
+// refusal.
 func (t *transport) promised() bool {
 	heard := t.lastContact.Load()
 	return heard >= 0 && t.clock() < max(time.Duration(heard)+t.electionTimeout, t.promise.inherited)
@@ -201,9 +203,9 @@ func (t *transport) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.id), Addr: []byte(t.id)}
 }
 
-// markIfFresh returns the channel on which Raft must respond to a request. If this server is fresh
-// (see [Node.Fresh]), the response gets freshMark and is then forwarded to the channel to.
-// Otherwise markIfFresh returns that channel itself.
+// markIfFresh returns the channel on which Raft must respond to a request. Normally that is the
+// given channel. If this server started without Raft state (see [Node.Fresh]), it is a new channel
+// that adds freshMark to the response, and then forwards the response to the given channel.
 func (t *transport) markIfFresh(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 	if !t.isFresh() {
 		return to
@@ -276,7 +278,7 @@ func (t *transport) lockVoting(limit time.Duration) bool {
 }
 
 // watchVote returns the channel on which Raft must respond to a vote request. It forwards the
-// response to the channel to, and then records that the vote is no longer in progress.
+// response to the given channel, and then records that the vote is no longer in progress.
 func (t *transport) watchVote(request *raft.RequestVoteRequest, to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 	from := make(chan raft.RPCResponse, 1)
 	go func() {
@@ -298,6 +300,7 @@ func (t *transport) watchVote(request *raft.RequestVoteRequest, to chan<- raft.R
 
 // checkTransfer returns an error unless a TimeoutNow request comes from the current leader, in the
 // current term. That rejects a request for a leadership transfer that was delayed in the network.
+// The request must also arrive within one election timeout of the last contact with that leader.
 func (t *transport) checkTransfer(request *raft.TimeoutNowRequest) error {
 	text, ok := strings.CutPrefix(string(request.Addr), transferMark)
 	if !ok || len(text) != 8 {

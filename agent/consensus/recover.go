@@ -78,8 +78,8 @@ type Recoverable interface {
 	RecoverySnapshot() (raft.FSMSnapshot, error)
 }
 
-// forkable is an optional interface of a [Recoverable]. ForkAt is called instead of
-// RecoverySnapshot, with the time of the recovery from the node's clock.
+// forkable is an optional interface of a [Recoverable] state machine that needs the time of a
+// recovery. If it is implemented, ForkAt is called with that time instead of RecoverySnapshot.
 type forkable interface {
 	ForkAt(now time.Time) raft.FSMSnapshot
 }

@@ -16,7 +16,7 @@ func TestParsePeers(t *testing.T) {
 	for _, c := range []struct {
 		text string
 		want []Peer
-		err  string // what the error says
+		err  string // text that the error must contain
 	}{
 		{`[{"id":"a","address":"10.0.0.1:8300","non_voter":false},{"id":"b","address":"x","non_voter":true}]`, []Peer{{ID: "a", Voter: true}, {ID: "b"}}, ""},
 		{"\uFEFF" + `[{"id":"a"}]` + "\r\n", []Peer{{ID: "a", Voter: true}}, ""},
@@ -251,7 +251,7 @@ func TestFollowerCutsAndCannotStore(t *testing.T) {
 		apply(t, leader.Node, 1)
 		m.agree(1, m.all...)
 		m.net.Isolate(leader.cfg.ID)
-		for range 3 { // which only it has
+		for range 3 { // entries that no other server receives
 			begin(func() error { _, err := leader.Apply(t.Context(), number(1000)); return err })
 		}
 		next := m.leader(m.others(leader)...)

@@ -16,8 +16,9 @@ func (n *Node) Replay(fsm raft.FSM, through uint64) error {
 	if err != nil {
 		return err
 	}
-	// If this server has adopted its state from the leader, its applied index can be ahead of its
-	// commit index. The log entries in between are not known to be correct.
+	// If this server has replaced its state with a copy of the leader's, its applied index can be
+	// ahead of its commit index. The log entries in between may never be committed, so they must
+	// not be replayed.
 	if committed := n.raft.CommitIndex(); next <= through && through > committed {
 		return fmt.Errorf("the log is needed up to entry %d, but is committed only up to %d", through, committed)
 	}

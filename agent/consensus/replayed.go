@@ -10,8 +10,8 @@ func (n *Node) notifyReplayed(last uint64) {
 	}
 	look := time.NewTicker(replayPollInterval)
 	defer look.Stop()
-	// Wait for one more tick after the entry is applied, so that the requests that were waiting for
-	// the startup run first.
+	// Wait for one more tick after the last stored entry is applied, so that the requests that were
+	// waiting for the startup run before the callback.
 	for done := false; ; {
 		select {
 		case <-look.C:

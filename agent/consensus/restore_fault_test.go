@@ -24,7 +24,7 @@ func TestRestoreWithAFault(t *testing.T) {
 	n := open(t, cfg)
 	bootstrap(t, n)
 	apply(t, n, 3)
-	writesLeft.Store(1) // the removal of the replaced log
+	writesLeft.Store(1) // allow only the write that removes the replaced log
 	data := string(append(number(100), number(42)...))
 	err := n.RestoreSnapshot(t.Context(), 1000, 1, strings.NewReader(data), int64(len(data)))
 	if sum, _ := machine.state(); sum != 100 {

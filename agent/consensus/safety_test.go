@@ -121,8 +121,8 @@ func TestFollowerCommitsOnlyVerifiedEntries(t *testing.T) {
 	})
 }
 
-// Entries that arrive during a snapshot install must not be appended. They fit the old snapshot,
-// but would leave a gap before the new one.
+// Entries that arrive while a snapshot is being installed must not be appended. They follow the
+// follower's old snapshot, but would leave a gap in the log before the new one.
 func TestLateAppendDuringInstall(t *testing.T) {
 	scripted(t, func(s *script) {
 		s.must(s.install(2, at(10, 2), 100))
@@ -187,7 +187,7 @@ func TestRequestsThatOverlapTheSnapshot(t *testing.T) {
 		s.must(s.send(2, at(20, 2), 6, 26)) // the first response was lost
 		s.must(s.send(2, at(10, 2), 17, 27))
 		s.wantCount(107)
-		s.must(s.install(2, at(15, 2), 95)) // delayed
+		s.must(s.install(2, at(15, 2), 95)) // an older snapshot that was delayed in the network
 		s.wantCount(107)
 	})
 }
@@ -210,7 +210,8 @@ func TestUncommittedSnapshotServesNoRead(t *testing.T) {
 	})
 }
 
-// A heartbeat of a new term must wait for the main loop, which may be about to append as leader.
+// A heartbeat with a new term must wait for Raft's main loop. That loop may be about to append an
+// entry as the leader, and must not do so in the new term.
 func TestOnlyTheMainLoopChangesTheTerm(t *testing.T) {
 	scripted(t, func(s *script) {
 		s.must(s.send(2, at(1, 1), 1, 0))
@@ -265,7 +266,7 @@ func TestCrashWhileStoringAVote(t *testing.T) {
 				voted := begin(func() error { _, err := s.vote("y", 4, at(6, 3)); return err })
 				time.Sleep(BaseTimeout)
 				s.member.cfg.Faults.Stable = nil
-				_ = s.Stop() // it reports the write that it gave up
+				_ = s.Stop() // Stop may return an error for the write that it abandons
 				<-voted
 				s.sender.CloseStreams()
 				s.start(s.member)
@@ -381,13 +382,14 @@ func TestFreshServerKeepsItsProgress(t *testing.T) {
 		t.Errorf("a wiped server has entry %d", got)
 	}
 	l.recordMatch(1, "x", 0, 20, false)
-	l.recordFresh(1, "x", 0) // its next heartbeat
+	l.recordFresh(1, "x", 0) // the server's response to the next heartbeat
 	if got := l.progress(1)["x"].Match; got != 20 {
 		t.Errorf("it has acknowledged entry 20, but is at %d", got)
 	}
 }
 
-// A response that a server sent before its admission can arrive after its promotion.
+// A response that a server sent while it was still without Raft state can arrive after the server's
+// promotion to voter. The leader must ignore it.
 func TestLateResponseDoesNotMakeANewVoterFresh(t *testing.T) {
 	l := &lease{clock: func() time.Duration { return time.Second }, wall: time.Now, self: "a", members: func() []Peer { return firstPeers }}
 	l.recordFresh(1, "x", 0)
@@ -408,7 +410,7 @@ func TestWipedServerGrantsNoVote(t *testing.T) {
 	scripted(t, func(s *script) {
 		s.member.cfg.Dir = s.t.TempDir()
 		s.restart()
-		time.Sleep(time.Minute) // of the bubble's time
+		time.Sleep(time.Minute) // in virtual time
 		if granted, err := s.vote("x", 2, at(5, 1)); granted || err != nil {
 			s.t.Errorf("the vote was granted: %v, %v", granted, err)
 		}

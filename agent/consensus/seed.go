@@ -16,7 +16,8 @@ const SeedIndex = 2
 // Seed initializes a Raft directory for a recovery from a snapshot. The server in cfg becomes the
 // only voter, and the state is the snapshot data that write produces. The new term is greater than
 // after. The directory must not have any log entries. Until the node is opened, it is safe to call
-// Seed again, after a failure or a success.
+// Seed again, after a failure or a success. The indexes that clients see continue from the index in
+// the snapshot, because the state stores their offset from the Raft index.
 func Seed(cfg Config, after uint64, write func(io.Writer) error) (err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return err

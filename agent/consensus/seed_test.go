@@ -14,7 +14,8 @@ func writeCount(w io.Writer) error {
 	return err
 }
 
-// A seeded server leads by itself, whichever earlier attempts were interrupted, and is never seeded again.
+// A server whose Raft directory was created by Seed becomes the leader by itself, even if earlier
+// calls of Seed were interrupted. Seed must fail once that server has run.
 func TestSeed(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

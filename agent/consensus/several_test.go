@@ -24,7 +24,7 @@ type member struct {
 	cfg     Config
 }
 
-// members are nodes that form a cluster in the time of a synctest bubble.
+// members holds the nodes of a test cluster, which runs in virtual time (testing/synctest).
 type members struct {
 	t   *testing.T
 	net *memnet.Network
@@ -148,8 +148,8 @@ func (m *members) leader(of ...*member) *member {
 	return found
 }
 
-// until waits for a condition, in steps of a millisecond of the bubble's time,
-// and fails if ever two nodes lead at once.
+// until polls a condition once per millisecond of virtual time, until it holds. It fails the test
+// if two nodes ever lead at once.
 func (m *members) until(what string, limit time.Duration, done func() bool) (took time.Duration) {
 	m.t.Helper()
 	for start := time.Now(); ; {
@@ -333,7 +333,7 @@ func TestWipedServer(t *testing.T) {
 		m.agree(3, m.all...)
 		behind, wiped := m.others(leader)[0], m.others(leader)[1]
 		stop(t, behind.Node)     // a cut link would deliver the entries when it heals
-		apply(t, leader.Node, 2) // on the leader and on wiped
+		apply(t, leader.Node, 2) // only the leader and the server to be wiped get these entries
 		stop(t, leader.Node)
 		stop(t, wiped.Node)
 		wiped.cfg.Dir = filepath.Join(dir, "wiped")
@@ -345,7 +345,8 @@ func TestWipedServer(t *testing.T) {
 		two := []*member{behind, wiped}
 		m.holds("nobody leads who lacks what was confirmed", 20*BaseTimeout, func() bool { return len(leads(two)) == 0 && behind.raft.State() != raft.Leader })
 
-		// Nor does it count when the leader is back, and the third is gone.
+		// The wiped server must not count toward the quorum either when the old leader is back and
+		// the third server is down.
 		m.start(leader)
 		m.until("one leads", 20*time.Second, func() bool { return len(leads(m.all)) == 1 })
 		if !leader.Leading() {
@@ -386,7 +387,8 @@ func TestWipedServer(t *testing.T) {
 		m.agree(5, wiped)
 		apply(t, leader.Node, 1)
 		m.agree(6, m.all...)
-		// Now it counts.
+		// After its admission, the wiped server counts toward the quorum. It and the leader can
+		// commit without the third server.
 		gone := m.others(leader, wiped)[0]
 		m.net.Isolate(gone.cfg.ID)
 		apply(t, leader.Node, 1)
@@ -409,7 +411,8 @@ func TestRestartKeepsTheLease(t *testing.T) {
 			rest := m.others(leader)
 			m.net.Isolate(rest[0].cfg.ID)
 			time.Sleep(2 * BaseTimeout) // rest[0] asks for votes
-			// The leader is cut off, rest[0] is back, and rest[1] starts again.
+			// Cut off the leader, reconnect rest[0], which is asking for votes, and restart
+			// rest[1]. If rest[1] voted at once, two servers would lead at the same time.
 			m.net.Heal()
 			m.net.Isolate(leader.cfg.ID)
 			stop(t, rest[1].Node)
@@ -532,13 +535,13 @@ func TestPipelineAfterARefusal(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer p.Close()
-		send := func() error { // after an entry that nobody has
+		send := func() error { // the previous entry is in no log, so the follower rejects the request
 			_, err := p.AppendEntries(&raft.AppendEntriesRequest{
 				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: leader.raft.CurrentTerm(), PrevLogEntry: forgottenIndex,
 			}, new(raft.AppendEntriesResponse))
 			return err
 		}
-		// Raft may send some before it sees the first answer.
+		// Send several requests, because Raft may do so before it sees the first rejection.
 		sent := make(chan error, 9)
 		go func() {
 			for range cap(sent) {
@@ -552,7 +555,7 @@ func TestPipelineAfterARefusal(t *testing.T) {
 		for i := range cap(sent) {
 			select {
 			case <-sent:
-			case <-time.After(time.Hour): // of the test's own time
+			case <-time.After(time.Hour): // in virtual time
 				t.Fatalf("call %d does not end", i+1)
 			}
 		}
@@ -600,8 +603,8 @@ func TestSlowNetwork(t *testing.T) {
 		term := leader.raft.CurrentTerm()
 		m.delay(100 * time.Millisecond)
 		m.leader(leader)
-		// Its lease may run out for a moment now and then: two round trips and a
-		// heartbeat are just about as long.
+		// Check only that the term and the leader stay the same. The lease may expire briefly,
+		// because two round trips and a heartbeat interval take about as long as the lease lasts.
 		m.holds("nobody stands for election", 30*time.Second, func() bool {
 			return leader.raft.State() == raft.Leader && leader.raft.CurrentTerm() == term
 		})
@@ -635,9 +638,9 @@ func TestMembershipWhilePartitioned(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.net.Heal()
-		m.leader(leader) // the new voter's word counts as soon as it has been heard
+		m.leader(leader) // the lease resumes once the new voter has responded
 		m.holds("a removed server disturbs nobody", 10*BaseTimeout, func() bool { return leader.Leading() })
-		// The one that is left of the first three, and d, are a quorum.
+		// Without the leader, the remaining original server and d must form a quorum.
 		m.net.Isolate(leader.cfg.ID)
 		next := m.leader(m.others(leader, away)...)
 		apply(t, next.Node, 1)
@@ -660,7 +663,7 @@ func TestDiskOfLeaderHangs(t *testing.T) {
 		leader := m.leader()
 		apply(t, leader.Node, 1)
 		release := leader.disk.block()
-		write := begin(func() error { _, err := leader.Apply(t.Context(), number(0)); return err }) // it may take effect
+		write := begin(func() error { _, err := leader.Apply(t.Context(), number(0)); return err }) // this write may take effect despite its error
 		took := m.until("it does not lead", 3*time.Second, func() bool { return !leader.Leading() })
 		next := m.leader(m.others(leader)...)
 		t.Logf("it said so after %v", took)

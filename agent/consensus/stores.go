@@ -18,7 +18,7 @@ type stores struct {
 	fresh *freshness
 	watch *diskWatch
 
-	log     raft.LogStore // the entries field, wrapped in the cache
+	log     raft.LogStore // the store in the field entries, with the cache in front of it
 	entries *watchedLog
 	votes   *watchedStable
 }
@@ -29,8 +29,8 @@ func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
 	disk, err := storage.Open(storage.Options{
 		Dir: cfg.Dir, Server: cfg.Name, Reserve: cfg.Reserve, Logger: logger, FS: fs,
 		CheckEntry: cfg.CheckEntry, Outdate: cfg.Outdate,
-		// The marker file is written before raft.db is created, so that a crash cannot leave a
-		// server that has no Raft state but may vote.
+		// Write the marker file, which keeps a new server from voting, before raft.db is created.
+		// Otherwise a crash in between could leave a server that has no Raft state but may vote.
 		Initialize:   func() error { return markFresh(fs, cfg.Dir) },
 		BeforeChange: cfg.faults.files, DiskSpace: cfg.faults.space,
 	})
@@ -69,7 +69,8 @@ func (s *stores) close() error {
 // dropUnverified removes the log entries up to a newly installed snapshot, unless the log contains
 // the snapshot's last entry. Without that match, the entries may be uncommitted entries of a
 // deposed leader, which must never reach another server. It retries until it succeeds, because no
-// new entry may be appended after such entries.
+// new entry may be appended after such entries. Conflicting entries after the snapshot are
+// overwritten by the leader, or removed at the next start.
 func (s *stores) dropUnverified() {
 	if _, _, found, err := s.disk.Unverified(); err == nil && !found {
 		return
@@ -83,9 +84,10 @@ func (s *stores) dropUnverified() {
 	})
 }
 
-// finishBootstrap removes the marker file of a fresh server that crashed just after it stored its
-// bootstrap entry. Such a server has term 1 and one entry. A server that received the same entry
-// from a leader has a higher term, and stays fresh.
+// finishBootstrap completes a bootstrap that a crash interrupted just after the first log entry was
+// stored, by removing the marker file that keeps the server from voting. Such a server has term 1
+// and one entry. A server that received the same entry from a leader has a higher term, and keeps
+// its marker file.
 func (s *stores) finishBootstrap() error {
 	if found := s.disk.Found; found.Term != 1 || found.LastIndex != 1 {
 		return nil

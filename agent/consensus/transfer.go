@@ -86,7 +86,9 @@ func (n *Node) successors() []string {
 // transferTo transfers leadership to one server.
 //
 // It does not use Raft's own transfer. That waits without a timeout for the replication to the
-// target, and rejects all writes in the meantime.
+// target, and rejects all writes in the meantime. That causes an outage if the target is dead.
+// transferTo instead waits for the target to catch up while writes continue. Only then does it
+// pause writes, check the target again, and tell the target to start an election.
 func (n *Node) transferTo(id string) error {
 	term := n.raft.CurrentTerm()
 	if n.raft.State() != raft.Leader {
@@ -126,9 +128,9 @@ func (n *Node) checkSuccessor(id string) error {
 	return errors.New("is not part of the cluster")
 }
 
-// waitCaughtUp waits up to catchUpLimit until a server has the whole log while settled returns
-// true. It queries the server directly, which also shows that the server responds and that its disk
-// does not hang.
+// waitCaughtUp waits up to catchUpLimit until a server has the leader's whole log and, at the same
+// time, settled returns true. It queries the server directly, which also shows that the server
+// responds and that its disk does not hang.
 func (n *Node) waitCaughtUp(id string, term uint64, settled func() bool) error {
 	for began := n.clock(); ; time.Sleep(catchUpPause) {
 		still := settled()

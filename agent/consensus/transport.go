@@ -51,10 +51,12 @@ type transport struct {
 	closing  <-chan struct{} // closed when the node begins to stop
 	stopping <-chan struct{} // closed when Raft has been shut down
 
-	// heartbeats holds an acknowledged heartbeat that Raft's main loop has not seen yet.
+	// heartbeats holds a heartbeat that the transport has acknowledged itself, and that it still
+	// has to pass to Raft's main loop.
 	heartbeats chan *raft.AppendEntriesRequest
 	promise    promise
-	// transferTerm is the term of the last leader that asked this server to take over.
+	// transferTerm is the term of the last leader that told this server to start an election, as
+	// part of a leadership transfer.
 	transferTerm atomic.Uint64
 	// forked is set while this server's snapshot contradicts the leader's log.
 	forked atomic.Bool
@@ -107,12 +109,12 @@ func newTransport(n *Node, logger hclog.Logger, promise promise, hasState bool) 
 // header field for the sender's address.
 const freshMark = "fresh"
 
-// transferMark is the prefix of the leader's term in a TimeoutNow request. Both are sent in the
-// header field for the sender's address.
+// transferMark precedes the leader's term in a TimeoutNow request, which starts the election of a
+// leadership transfer. The mark and the term are sent in the header field for the sender's address.
 const transferMark = "hand-over\x00"
 
-// transferRefused is the prefix of a rejected leadership transfer. Leaders of all
-// versions compare it, so it must not change.
+// transferRefused begins the error message with which a server rejects a leadership transfer.
+// Leaders of all versions compare this text, so it must not change.
 const transferRefused = "the hand-over of leadership is refused"
 
 var (
@@ -132,8 +134,9 @@ func (t *transport) sendTimeoutNow(id string, term uint64) error {
 // RequestVote asks a server for its vote.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, request *raft.RequestVoteRequest, response *raft.RequestVoteResponse) error {
 	if request.LeadershipTransfer && request.Term != t.transferTerm.Load()+1 {
-		// The term rose while the transfer was queued. With the transfer flag, this election would
-		// override the lease of a later leader, so send an ordinary request.
+		// The term has risen since the leadership transfer was requested. Followers grant a vote
+		// request with the transfer flag despite a leader's lease, and that lease may now be a
+		// later leader's. Send an ordinary request instead.
 		ordinary := *request
 		ordinary.LeadershipTransfer = false
 		request = &ordinary
@@ -277,8 +280,8 @@ func (t *transport) hasEntry(id string, term, index uint64) (uint64, error) {
 	})
 	switch {
 	case string(response.Addr) == freshMark:
-		// checkFresh returns an error only for a voter. The target may have been demoted to a
-		// non-voter since the transfer began, and must be refused in that case too.
+		// The server has lost its Raft state, so it cannot take over. checkFresh does not catch
+		// this case if the server was demoted to a non-voter after the transfer began.
 		return 0, errors.New("has lost its Raft state, and may not vote yet")
 	case err != nil:
 		return 0, fmt.Errorf("does not respond: %w", err)

@@ -63,7 +63,8 @@ func (n *Node) Verify(ctx context.Context) error {
 	}
 }
 
-// joinRound returns a round that has not started yet, and makes sure that a goroutine will run it.
+// joinRound returns the next leadership check with the quorum, which has not started yet, and makes
+// sure that a goroutine will run it.
 func (n *Node) joinRound() *round {
 	v := &n.verifier
 	v.mu.Lock()
@@ -89,7 +90,7 @@ func (n *Node) joinRound() *round {
 	return r
 }
 
-// runRounds runs one round after another until no caller is waiting.
+// runRounds runs one leadership check after another until no caller is waiting.
 func (n *Node) runRounds() {
 	v := &n.verifier
 	for {

@@ -32,7 +32,7 @@ func TestVerifyIgnoresEarlierAnswers(t *testing.T) {
 			apply(t, old.Node, 1)
 			m.agree(1, m.all...)
 
-			for _, one := range rest { // they hear it, and their answers are under way
+			for _, one := range rest { // the followers get the heartbeats, but their responses are delayed
 				m.net.Cut(one.cfg.ID, old.cfg.ID)
 			}
 			time.Sleep(BaseTimeout / 2)

@@ -17,8 +17,8 @@ func TestWhoVotesAnswersNoHeartbeat(t *testing.T) {
 		voter, candidate := m.others(leader)[0], m.others(leader)[1]
 		term := voter.raft.CurrentTerm()
 
-		// The voter has lost its leader, as it has when it did not hear of it for
-		// the timeout, and has not stood for election itself.
+		// Put the voter into the state that it has after an election timeout without contact: it
+		// knows no leader, but has not started an election itself.
 		for _, other := range m.others(voter) {
 			m.net.Cut(voter.cfg.ID, other.cfg.ID)
 			m.net.Cut(other.cfg.ID, voter.cfg.ID)

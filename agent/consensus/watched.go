@@ -15,7 +15,8 @@ import (
 // watchedLog wraps the log store to detect failed and hung calls. It returns most errors to Raft,
 // so that a leader that cannot store entries steps down. Where an error would leave Raft with a
 // wrong view of the log, it retries the call until it succeeds. The underlying store discards the
-// data of a failed write.
+// data of a failed write. The only server of a cluster then starts an election every one to two
+// election timeouts, until it can write again.
 type watchedLog struct {
 	store     raft.LogStore
 	snapshots *storage.Snapshots
@@ -26,8 +27,8 @@ type watchedLog struct {
 	// stuck describes the failure of a call that is being retried while Raft waits. It is nil at
 	// other times.
 	stuck atomic.Pointer[Fault]
-	// truncated is true after the end of the log was removed, until the replacement entries are
-	// stored.
+	// truncated is true from the time when Raft removes the end of the log until it has stored the
+	// entries that replace it.
 	truncated atomic.Bool
 
 	ending <-chan struct{} // closed when the node stops, which ends the retries
@@ -191,9 +192,10 @@ type watchedStable struct {
 	logger hclog.Logger
 	// fault describes the last failure of the write that is being retried, or is nil.
 	fault atomic.Pointer[Fault]
-	// begun is set by the first write.
+	// begun reports whether Raft has written to this store since startup.
 	begun atomic.Bool
-	// voteTerm holds the term of a vote until Set has stored the vote's candidate.
+	// voteTerm holds the term of a vote that SetUint64 has received but not stored yet. Set stores
+	// the term after the vote's candidate.
 	voteTerm uint64
 
 	ending     chan struct{} // closed when the node stops, which ends the retries
@@ -287,8 +289,8 @@ func (s *watchedStable) retry(key string, write func() error) error {
 	}
 }
 
-// giveUpNow signals that a retry is ending one of Raft's goroutines, so that Stop no longer waits
-// for pending calls.
+// giveUpNow tells Stop not to wait for pending Raft calls any longer. It is called when a retry
+// loop is about to end one of Raft's goroutines, after which those calls may never complete.
 func (s *watchedStable) giveUpNow() { s.giveUp.Do(func() { close(s.gaveUp) }) }
 
 // report logs a failed write, at most once per failureLogInterval.

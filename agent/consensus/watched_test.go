@@ -20,7 +20,7 @@ func TestStableStoreInsists(t *testing.T) {
 		s := newWatchedStable(&diskStable{memory, d}, newDiskWatch("raft.db"), hclog.New(&hclog.LoggerOptions{Output: &lines}))
 		d.fail(nil, errors.New("broken"))
 		done := begin(func() error { return s.Set([]byte("vote"), []byte("a")) })
-		time.Sleep(time.Minute) // of the bubble's time
+		time.Sleep(time.Minute) // in virtual time
 		synctest.Wait()
 		select {
 		case o := <-done:
@@ -133,7 +133,7 @@ func TestOldestCallHangs(t *testing.T) {
 			}
 		}
 		first := w.begin(storeCall{verb: "one"})
-		time.Sleep(HangLimit / 2) // of the bubble's time
+		time.Sleep(HangLimit / 2) // in virtual time
 		second := w.begin(storeCall{verb: "two"})
 		is("half the limit", "")
 		time.Sleep(HangLimit / 2)

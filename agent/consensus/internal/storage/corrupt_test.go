@@ -33,7 +33,8 @@ func FuzzCheckPages(f *testing.F) {
 		if checkPages(path, page, nil) != nil {
 			return
 		}
-		// What passes can be read by bolt, which panics otherwise.
+		// bolt must be able to read every file that checkPages accepts. On a corrupt file, it would
+		// panic.
 		db, err := bbolt.Open(path, 0o600, boltOptions(false))
 		if err != nil {
 			t.Fatalf("bolt: %v", err)

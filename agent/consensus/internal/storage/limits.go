@@ -19,7 +19,8 @@ const (
 	// memoryLogBytes is the log growth that triggers a snapshot of an in-memory store.
 	memoryLogBytes = 16 << 20
 
-	// maxAmplification limits the snapshot bytes written per log byte while space is low.
+	// maxAmplification limits how often snapshots are taken while disk space is low. The log must
+	// grow by at least 1/maxAmplification of the snapshot's size between two snapshots.
 	maxAmplification = 8
 
 	// minTrailingBytes and minTrailingEntries are the least amount of log that is kept before the
@@ -54,7 +55,9 @@ const (
 	// whole segments, and the startup scan holds one segment in memory.
 	segmentBytes = 4 << 20
 
-	// preallocateBytes is how much of a segment is allocated on disk at a time.
+	// preallocateBytes is how much of a segment is allocated on disk at a time. Segments are sparse
+	// files of their final size, so most syncs change no file system metadata, and an idle server
+	// uses only about 300 KiB.
 	preallocateBytes = 256 << 10
 
 	// maxFrameGuesses limits how many lengths [hasOneBadHeader] tries for a frame with a corrupt

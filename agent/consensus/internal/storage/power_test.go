@@ -63,7 +63,7 @@ func TestPowerCutsLoseNothing(t *testing.T) {
 	for seed := range uint64(40) {
 		random, disk := rand.New(rand.NewPCG(seed, 0)), new(vfstest.Disk)
 		directory := walDir{fs: disk, dir: t.TempDir(), size: smallSegment}
-		var acknowledged []string // entry i+1
+		var acknowledged []string // element i holds the data of entry i+1
 		if log, err := openWAL(directory, hclog.NewNullLogger()); err != nil || log.Close() != nil {
 			t.Fatal(err)
 		}

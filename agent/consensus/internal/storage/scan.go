@@ -18,8 +18,8 @@ type scan struct {
 	// check is Options.CheckEntry. It may be nil.
 	check func(data []byte) error
 
-	// first and last are the first and last index, or zero. run is the first index after
-	// the last gap.
+	// first and last are the lowest and highest index in the log, or zero if it is empty. run is
+	// the index from which the log continues to its end without a gap.
 	first, run, last uint64
 	// lastTerm is the term of the last entry, and fromTerm that of the first entry after
 	// the snapshot.
@@ -77,7 +77,7 @@ func newScan(from uint64, check func(data []byte) error) *scan {
 	return l
 }
 
-// stored validates an encoded entry.
+// stored decodes and validates one entry as it is stored on disk.
 func (l *scan) stored(index uint64, value []byte) error {
 	e, err := parseEntry(value)
 	if err != nil {
@@ -90,8 +90,8 @@ func (l *scan) stored(index uint64, value []byte) error {
 func (l *scan) entry(index uint64, e *raft.Log) error {
 	switch {
 	case l.first == 0:
-		// Accept any first index here. checkHistory later reports a log that does not connect to
-		// the snapshot.
+		// Accept any index for the first entry. If the log does not continue the snapshot,
+		// checkHistory reports that later.
 		l.first, l.run = index, index
 	case index <= l.last:
 		return fmt.Errorf("entry %d comes after entry %d", index, l.last)

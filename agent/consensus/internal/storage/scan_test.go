@@ -78,7 +78,7 @@ func TestLargeCommandsAreChecked(t *testing.T) {
 
 // The scan reports missing and misplaced entries with their index.
 func TestScanFindsInvalidEntries(t *testing.T) {
-	type seen struct{ at, is uint64 } // an entry says of itself where it is
+	type seen struct{ at, is uint64 } // each entry's data holds its own index
 	for _, c := range []struct {
 		name    string
 		entries []seen

@@ -44,8 +44,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type segmentEnd struct {
 	// last is the index of the last entry, or zero if there is none.
 	last uint64
-	// end is the offset after the last valid batch, and written is the offset after the last
-	// nonzero frame. Any bytes between them are the remains of an incomplete write.
+	// end is the offset after the last valid batch of entries, and written is the offset after the
+	// last frame that is not all zeros. Any bytes between them are the remains of an incomplete
+	// write.
 	end, written int
 	// begin is the offset of the last valid batch.
 	begin int
@@ -193,8 +194,9 @@ func isTornWrite(data []byte, begin, written int) bool {
 		}
 		at = next
 	}
-	// No sector before written is missing. The batch can then be torn only if its frames extend
-	// into a later sector, and a corrupt frame header is not the reason for that.
+	// Every sector of the batch up to the offset written has data. The batch can then be a torn
+	// write only if its frames extend beyond those sectors. A corrupt length in a frame header
+	// could give the same impression, so that is ruled out too.
 	last, next := lastFrame(data[:written], begin)
 	return next >= (written+sectorBytes-1)/sectorBytes*sectorBytes && !hasOneBadHeader(data[:written], begin, last)
 }

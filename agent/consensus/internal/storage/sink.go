@@ -78,8 +78,8 @@ type guardedSink struct {
 	claimed   int64 // the bytes that this snapshot is still expected to write
 }
 
-// release returns up to the given number of bytes of the disk space that was set aside for this
-// snapshot.
+// release gives back up to the given number of bytes of the free disk space that was reserved for
+// this snapshot, so that the log may use them.
 func (s *guardedSink) release(bytes int64) {
 	bytes = min(bytes, s.claimed)
 	s.claimed -= bytes

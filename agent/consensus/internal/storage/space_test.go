@@ -25,7 +25,7 @@ func TestAdmit(t *testing.T) {
 		free, total     int64 // MiB
 		bytes, inFlight int   // MiB
 		err             error
-		want            string // or a text that the refusal has
+		want            string // text that the refusal must contain
 	}{
 		{"plenty", 100, 1000, 1, 1, nil, ""},
 		{"just enough", 65, 1000, 1, 1, nil, ""},
@@ -79,7 +79,7 @@ func TestUnfinishedSnapshotIsRemoved(t *testing.T) {
 
 		{"out of space", 3 * mebi, func(sink raft.SnapshotSink, _ string) error { return sink.Cancel() }, ErrFull},
 		{"it cannot be finished", math.MaxInt32, func(sink raft.SnapshotSink, directory string) error {
-			// A directory in its place makes writing the metadata fail.
+			// Replace the metadata file with a directory, so that writing the metadata fails.
 			path := filepath.Join(directory, snapshotMeta)
 			return errors.Join(os.Remove(path), os.Mkdir(path, 0o700), sink.Close())
 		}, nil},
@@ -129,7 +129,8 @@ func TestRunningSnapshotClaimsSpace(t *testing.T) {
 	}
 	defer s.Close()
 	_, transport := raft.NewInmemTransport("a")
-	// Each snapshot is expected to be as large as the previous one.
+	// A snapshot that is being written reserves as much disk space as the previous snapshot took.
+	// Only the second snapshot therefore makes the store reject a command.
 	for i, c := range []struct {
 		size int
 		want error

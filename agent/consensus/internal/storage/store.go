@@ -30,7 +30,7 @@ type Options struct {
 	// system's is used.
 	FS vfs.FS
 
-	// The functions below are optional.
+	// The function fields below may be nil.
 
 	// CheckEntry validates each command after the newest snapshot. Calls are concurrent.
 	CheckEntry func(data []byte) error

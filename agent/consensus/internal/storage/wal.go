@@ -27,7 +27,8 @@ type walStore struct {
 
 var _ raft.LogStore = (*walStore)(nil)
 
-// openWAL opens the log in a directory that is empty, or was scanned and repaired.
+// openWAL opens the log in a directory. The directory must be empty, or the caller must have called
+// scan and repair on it.
 func openWAL(directory walDir, logger hclog.Logger) (*walStore, error) {
 	l := &walStore{directory: directory, logger: logger}
 	return l, l.open()
@@ -87,7 +88,8 @@ func (l *walStore) LastIndex() (index uint64, err error) {
 // GetLog reads an entry.
 func (l *walStore) GetLog(index uint64, into *raft.Log) error {
 	return l.read(func(library *wal.WAL) error {
-		// The library still returns removed entries from its last segment.
+		// Check the first index here, because raft-wal still returns removed entries if they are in
+		// its last segment.
 		if first, err := library.FirstIndex(); err == nil && index < first {
 			return raft.ErrLogNotFound
 		}

@@ -123,7 +123,7 @@ func (f *testLog) has(first, last uint64) {
 // survive, failed ones never reappear, and the log accepts writes again.
 func TestFailedWritesAreDiscarded(t *testing.T) {
 	parallel.Long(t)
-	const size = smallSegment / 4 // so that segments are filled, too
+	const size = smallSegment / 4 // large enough that the test also fills segments
 	for _, failing := range []string{"write", "flush", "make segment", "list segments"} {
 		for _, restarted := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, restarted %t", failing, restarted), func(t *testing.T) {
@@ -131,14 +131,16 @@ func TestFailedWritesAreDiscarded(t *testing.T) {
 				last := uint64(0)
 				for round := range 12 {
 					f.failing.Store(&failing)
-					// Of several lengths, so that one is left behind the next.
+					// Try shorter and shorter batches, so that each failed write leaves bytes
+					// beyond the end of the next.
 					for n := range 3 {
 						var refused []*raft.Log
 						for i := range 5 - n {
 							refused = append(refused, entry(last+1+uint64(i), "refused"))
 						}
 						if err := f.log.StoreLogs(refused); err == nil {
-							// It did not need what fails.
+							// The append succeeded, because it did not need the operation that
+							// fails. Remove its entries again.
 							if err := f.log.DeleteRange(last+1, last+uint64(len(refused))); err == nil {
 								continue
 							}
@@ -151,7 +153,8 @@ func TestFailedWritesAreDiscarded(t *testing.T) {
 					f.failing.Store(nil)
 					if restarted && round%2 == 0 {
 						f.restart()
-						// Nobody knew yet that the last of them was not confirmed.
+						// The restart may have found the entries of the last failed append, because
+						// no later write had erased them. Remove those entries.
 						if err := f.log.DeleteRange(last+1, last+5); err != nil {
 							t.Fatal(err)
 						}
@@ -366,7 +369,7 @@ func TestTornWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	end := written(whole)
-	begin := 0 // of the last write
+	begin := 0 // the offset of the last write
 	for at := 0; ; {
 		batch, err := readBatch(whole, at)
 		if err != nil {

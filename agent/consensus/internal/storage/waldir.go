@@ -32,7 +32,7 @@ type walDir struct {
 	dir string
 	// size is the segment size at which the log rotates.
 	size int64
-	// before is Options.BeforeChange.
+	// before is the fault injection hook Options.BeforeChange. It may be nil.
 	before func(change string) error
 }
 
@@ -344,7 +344,9 @@ func (f walDir) removeUnlisted(list types.PersistentState) error {
 	return err
 }
 
-// clear zeroes everything after the last valid batch of a segment.
+// clear zeroes everything after the last valid batch of a segment. Otherwise the next append might
+// overwrite only a part of a failed one, and after a crash the log could contain entries of an
+// older term after those of a newer one.
 func (f walDir) clear(info types.SegmentInfo, last segmentEnd) error {
 	if err := f.beforeChange("clear"); err != nil {
 		return err
@@ -370,8 +372,8 @@ func (f walDir) persist(info types.SegmentInfo, last segmentEnd) error {
 		_, err = file.WriteAt(batch, int64(last.begin))
 	}
 	if errno.Is(err, syscall.ENOSPC) && last.index == 0 {
-		// On a copy-on-write file system, even overwriting needs free space, and a server must be
-		// able to start on a full disk.
+		// Ignore a full disk. On a copy-on-write file system, even overwriting needs free space,
+		// and a server must be able to start on a full disk.
 		err = nil
 	}
 	return errors.Join(err, file.Sync(), file.Close())
