@@ -54,7 +54,7 @@ func TestACLCommandsArePrepared(t *testing.T) {
 	for _, c := range []struct {
 		cmd     any
 		version int
-		want    string // in the error, empty if there is none
+		want    string // text that the error must contain, or empty for no error
 	}{
 		{&acl.SetPolicy{Policy: acl.Policy{Name: "a", Rules: "key {"}}, 3, "Failed to parse ACL rules"},
 		{&acl.SetRole{}, 3, "Invalid Role"},
@@ -99,7 +99,8 @@ func TestRoleNamesAreUniqueRegardlessOfCase(t *testing.T) {
 	set := func(id, name string, create bool) *acl.SetRole {
 		return &acl.SetRole{Role: acl.Role{ID: id, Name: name}, Create: create}
 	}
-	// Earlier releases logged both spellings, and their entries must still apply.
+	// Earlier releases accepted role names that differ only in case, and their log entries must
+	// still apply.
 	m := NewMachine()
 	m.Apply(entry(t, 1, set("a", "Ops", true)))
 	m.Apply(entry(t, 2, set("b", "OPS", true)))

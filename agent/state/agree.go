@@ -39,9 +39,9 @@ func (m *Mismatch) Error() string {
 // with a mismatch must not serve requests.
 func (m *Machine) Mismatch() *Mismatch { return m.mismatch.Load() }
 
-// Accept clears the mismatch found, so that the server continues with its own state. It is for the
-// only server of a cluster, which has no other server to copy a state from. It returns false if
-// found is no longer the current mismatch.
+// Accept clears a hash mismatch, so that the server continues with its own state. It is for the
+// only server of a cluster, which has no other server to copy a state from. It returns false if the
+// argument is no longer the current mismatch.
 func (m *Machine) Accept(found *Mismatch) bool { return m.mismatch.CompareAndSwap(found, nil) }
 
 // Check returns a command that makes the other servers compare their state hash with this server's.
@@ -92,14 +92,14 @@ type indexedSum struct {
 	sum   mvcc.Sum
 }
 
-// reset discards all hashes except that of v. The log index from which that hash applies is not
-// known until the next call to begin.
+// reset discards all recorded hashes, and records the hash of v instead. The log index from which
+// that hash applies is not known until the next call to begin.
 func (h *hashRing) reset(v *View) {
 	*h = hashRing{ring: []indexedSum{{0, v.sum}}, limit: h.limit}
 }
 
-// begin is called before the log entry with the given index is applied. The first call after a
-// reset sets the lowest index that the ring can answer for.
+// begin must be called before the log entry with the given index is applied. The first call after a
+// reset records that index as the lowest for which the ring knows the state hash.
 func (h *hashRing) begin(index uint64) {
 	if h.first == 0 {
 		h.first = index
@@ -224,8 +224,8 @@ func (m *Machine) adopt(r io.Reader, pauseLog bool) error {
 	m.mismatch.Store(nil)
 	m.applied = asOf
 	m.recent.reset(asOf)
-	// The adopted hash applies from the offered index, whichever log entry this server receives
-	// next.
+	// The adopted state's hash is valid from the index of the offer. Record that now, because the
+	// next log entry that this server receives may have a different index.
 	m.hashes.begin(asOf)
 	return nil
 }

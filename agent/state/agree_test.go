@@ -51,7 +51,8 @@ func TestAServerThatDiffersFindsOut(t *testing.T) {
 	}
 	before := leader.View()
 	for _, m := range []*watched{leader, follower, other} {
-		// The state goes on before the check comes: it is compared at its own index.
+		// Change the state before the CheckHash entry arrives. Each server must compare the hash
+		// that it had at the check's index, and not its current one.
 		m.ApplyBatch([]*raft.Log{set(t, 21, "x"), set(t, 22, "y"), entry(t, 23, check), set(t, 24, "z"), entry(t, 25, check)})
 	}
 	for name, m := range map[string]*watched{"leader": leader, "follower": follower} {
@@ -82,7 +83,7 @@ func TestACheckIsComparedAtItsOwnIndex(t *testing.T) {
 	leader.Apply(set(t, 21, "v1"))
 	other.Apply(set(t, 21, "v2"))
 	late := leader.Check()
-	// What differs only after the check's index is none of its business.
+	// A difference that arose after the check's index must not be reported by that check.
 	other.Apply(entry(t, 22, early))
 	if len(other.told) != 0 {
 		t.Fatalf("told of %v", other.told)
@@ -103,15 +104,16 @@ func TestACheckChangesNothing(t *testing.T) {
 	if n := len(m.hashes.ring); n != 2 {
 		t.Errorf("%d hashes are remembered", n)
 	}
-	// Its index moves on without the view's, so that the next one says more.
+	// The next check must name the index of the last log entry, although that entry did not change
+	// the view.
 	if c := m.Check(); c.Index != 2 || c.Hash != v.Hash() {
 		t.Errorf("check %+v", c)
 	}
-	// An older server skips it, or all would diverge in an upgrade.
+	// Older servers must be able to skip the command. Otherwise they would stop during an upgrade.
 	if schema.commands.of(&CheckHash{}).kind&kindMaySkip == 0 {
 		t.Error("the kind may not be skipped")
 	}
-	// A check of the future or of itself is none.
+	// A check for its own index, or for a later one, must be ignored.
 	m.Apply(entry(t, 5, &CheckHash{Index: 5}))
 	m.Apply(entry(t, 6, &CheckHash{Index: 900}))
 	if len(m.told) != 0 {
@@ -123,7 +125,7 @@ func TestHashesAreRememberedBeyondTheHistory(t *testing.T) {
 	parallel.SingleThreaded(t)
 	leader, other := newWatched(), newWatched()
 	var checks []*CheckHash
-	const limit = MaxHistoryChanges + 4000 // fewer than there are, to be quick
+	const limit = MaxHistoryChanges + 4000 // lower than the real limit, to keep the test fast
 	const n = limit + 5000
 	leader.hashes.limit, other.hashes.limit = limit, limit
 	batch := make([]*raft.Log, 0, 500)
@@ -134,7 +136,8 @@ func TestHashesAreRememberedBeyondTheHistory(t *testing.T) {
 		}
 		leader.ApplyBatch(batch)
 		if i == 5000 {
-			// Another value with the same key, and equal again at once.
+			// Give the second machine a different value for one key. A later write soon makes the
+			// states equal again.
 			odd := append([]*raft.Log(nil), batch...)
 			odd[3] = set(t, odd[3].Index, "odd")
 			other.ApplyBatch(odd)
@@ -165,7 +168,8 @@ func TestHashesAreRememberedBeyondTheHistory(t *testing.T) {
 	if oldest <= 4504 || oldest > 10_000 {
 		t.Fatalf("the oldest hash is of index %d", oldest)
 	}
-	// The hash where they differed is forgotten: no answer, and no alarm.
+	// The machine no longer has its hash for the index at which the states differed, so it must not
+	// report a mismatch.
 	other.Apply(entry(t, index+1, &CheckHash{Index: 4504}))
 	if len(other.told) != 0 {
 		t.Errorf("told of %v", other.told)
@@ -182,8 +186,7 @@ func TestACheckFromBeforeARestoreAlarmsNobody(t *testing.T) {
 		m.Apply(set(t, i, "v"))
 	}
 	old := m.Check() // index 30
-	// An archive of another time is restored: the same indexes stand for other
-	// contents.
+	// Restore a snapshot from another history, in which the same indexes stand for other contents.
 	archive := NewMachine()
 	for i := uint64(1); i <= 25; i++ {
 		archive.Apply(set(t, i, "of another time"))
@@ -201,7 +204,7 @@ func TestACheckFromBeforeARestoreAlarmsNobody(t *testing.T) {
 	if len(m.told) != 0 {
 		t.Errorf("told of %v", m.told)
 	}
-	// From the first entry on it compares again.
+	// Hashes must be compared again for the indexes after the restore.
 	m.Apply(entry(t, 34, &CheckHash{Index: 32}))
 	if len(m.told) != 1 {
 		t.Error("after a restore nothing is compared any more")
@@ -245,8 +248,8 @@ func TestAdoptAtAnyPlaceOfTheLog(t *testing.T) {
 	for seed := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		logs := mixedLog(t, seed, 120)
-		offers := 1 + r.IntN(len(logs)) // what the leader had applied
-		has := r.IntN(offers + 1)       // what the other had
+		offers := 1 + r.IntN(len(logs)) // how many entries the leader has applied
+		has := r.IntN(offers + 1)       // how many entries the diverged server has applied
 		leader, other := newWatched(), newWatched()
 		for i, l := range logs {
 			if i < offers {
@@ -268,7 +271,8 @@ func TestAdoptAtAnyPlaceOfTheLog(t *testing.T) {
 		if other.View().Line() != wrong.Line()+1 {
 			t.Errorf("line %d after %d", other.View().Line(), wrong.Line())
 		}
-		// Raft's snapshot stands at what it applied itself, in which the view is newer.
+		// Take the Raft snapshot at a random entry that this server has applied. The adopted view
+		// in that snapshot can be newer than the entry.
 		snapshotAt := has + r.IntN(len(logs)-has+1)
 		var disk bytes.Buffer
 		for i, l := range logs {
@@ -330,7 +334,7 @@ func TestAdoptEndsAMismatchAndWakesAllWhoWait(t *testing.T) {
 	if _, err := other.History().Since(1); mvcc.CodeOf(err) != mvcc.Compacted {
 		t.Errorf("the history of the old state is still there: %v", err)
 	}
-	// What was taken over is compared from then on, and a new fault found anew.
+	// The adopted state must pass the next hash check, and a new divergence must be detected again.
 	next := entry(t, 11, leader.Check())
 	other.Apply(next)
 	if other.Mismatch() != nil {
@@ -363,7 +367,8 @@ func TestOffersThatAreRefused(t *testing.T) {
 	if err := m.Adopt(offered(t, stranger)); err == nil || !strings.Contains(err.Error(), "cluster 02") {
 		t.Errorf("an offer of another cluster: %v", err)
 	}
-	// An entry that changes nothing brings the leader up, though not its view.
+	// Advance the leader's log position with an entry that does not change its view, so that its
+	// offer is no longer behind.
 	leader.Apply(entry(t, 3, leader.Check()))
 	good := offered(t, leader).Bytes()
 	for i := range good {
@@ -413,8 +418,8 @@ func TestAdoptCountsEntriesThatChangedNothing(t *testing.T) {
 	leader.Apply(entry(t, 10, other))
 	m.Apply(set(t, 10, "v"))
 	m.Apply(set(t, 11, "wrong"))
-	// Entry 12 changes something on the leader. Here it was refused, so the view
-	// stands at 11: still the log does not bring it again.
+	// Entry 12 changes the leader's state, but this server refuses it, so its view stays at index
+	// 11. Raft still will not deliver that entry again.
 	bad := registration(1, 80)
 	bad.SkipNodeUpdate = true
 	bad.Checks = append(bad.Checks, health.Check{ID: "x", ServiceID: "other"})
@@ -434,7 +439,7 @@ func TestAdoptCountsEntriesThatChangedNothing(t *testing.T) {
 	for i := uint64(14); i <= 20; i++ {
 		leader.Apply(set(t, i, "v"))
 	}
-	// The offer holds the log up to 21, where its view stands at 20.
+	// The offer covers the log up to entry 21, although its view has the index 20.
 	leader.Apply(entry(t, 21, late))
 	if err := m.Adopt(offered(t, leader)); err != nil {
 		t.Fatal(err)
@@ -442,7 +447,8 @@ func TestAdoptCountsEntriesThatChangedNothing(t *testing.T) {
 	if c := m.Check(); c.Index != 21 {
 		t.Errorf("the next check would be of index %d", c.Index)
 	}
-	// What the state was before the offer is not known here: no alarm.
+	// This server does not know its hashes from before the offer, so a check of such an index must
+	// not report a mismatch.
 	for i := uint64(13); i <= 20; i++ {
 		m.Apply(set(t, i, "v"))
 	}
@@ -459,7 +465,7 @@ func TestAdoptWhileTheLogGoesOn(t *testing.T) {
 	logs := mixedLog(t, 9, 600)
 	leader, m := NewMachine(), NewMachine()
 	var work sync.WaitGroup
-	gate := make(chan int, len(logs)) // how far the leader is: the other never passes it
+	gate := make(chan int, len(logs)) // the leader's progress, which the other server must not overtake
 	work.Go(func() {
 		defer close(gate)
 		for i := 0; i < len(logs); i += 7 {
@@ -512,7 +518,8 @@ func TestAdoptWhileTheLogGoesOn(t *testing.T) {
 	work.Wait()
 	close(stop)
 	beside.Wait()
-	// On a busy machine the offers may all have come too late. Now none can.
+	// On a busy machine, every offer may have been outdated when it arrived. The log has stopped
+	// now, so this one must be adopted.
 	if adopted == 0 {
 		if err := m.Adopt(offered(t, leader)); err != nil {
 			t.Error(err)

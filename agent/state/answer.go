@@ -21,8 +21,10 @@ type Answer struct {
 	Missing bool
 }
 
-// Answer executes q and adds the rows that it depends on to w. An undeclared query type
-// returns an error with code [mvcc.Internal].
+// Answer executes q and adds the rows that it depends on to w. An undeclared query type returns an
+// error with code [mvcc.Internal]. The handler of a command or query cannot call it, because Answer
+// looks q up in the variable schema, which refers to every handler, and Go would report an
+// initialization cycle.
 func (v *View) Answer(q any, w *mvcc.Watch) (Answer, error) {
 	if v.past {
 		if spec := schema.queries.of(q); spec != nil && spec.noHistory {
@@ -36,9 +38,9 @@ func (v *View) Answer(q any, w *mvcc.Watch) (Answer, error) {
 	return v.Tell(a), err
 }
 
-// Tell returns a with the indexes that a client should receive from this view. It can also be used
-// to bring a cached response up to date, provided that [View.IndexOf] and [View.Line] have not
-// changed since it was cached.
+// Tell returns the response a with its Index set to the value that a client should receive from
+// this view. It can also be used to bring a cached response up to date, provided that
+// [View.IndexOf] and [View.Line] have not changed since it was cached.
 func (v *View) Tell(a Answer) Answer {
 	a.Changed = max(a.Changed, v.restored, 1)
 	a.Index = a.Changed
@@ -53,7 +55,9 @@ func (v *View) Tell(a Answer) Answer {
 //
 // A result that has stayed empty does not count as a change. wasEmpty tells whether the result was
 // empty when this query last checked. If wasEmpty is false, the history decides whether the result
-// was empty at index. If the history is too short to tell, News returns true.
+// was empty at index. If the history is too short to tell, News returns true. A result that
+// appeared and then disappeared again counts as a change. A needless response is harmless, and a
+// missed change is not.
 func (v *View) News(q any, a Answer, index uint64, wasEmpty bool) bool {
 	switch {
 	case a.Changed <= index:
@@ -75,8 +79,9 @@ func Unchanged(q, before, after any) bool {
 	return before != nil && spec != nil && spec.same(before, after)
 }
 
-// historyShows reports whether the history proves that, at the given index, [Answer.Missing] for q
-// was equal to missing. It returns false if the history does not include that index.
+// historyShows reports whether the history proves that, at the given index, the result of q was
+// empty (if missing is true) or not empty (if missing is false). It returns false if the history
+// does not include that index.
 func (v *View) historyShows(q any, index uint64, missing bool) bool {
 	if v.history == nil || index < v.restored {
 		return false // the index belongs to a state that a restore replaced

@@ -36,7 +36,8 @@ func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 	return results
 }
 
-// applyBatch returns the results, the transactions to notify and any hash mismatch.
+// applyBatch applies log entries. It returns their results, the committed transactions whose
+// watchers the caller must wake, and the hash mismatch that an entry has revealed, if any.
 func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mismatch *Mismatch) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -109,7 +110,8 @@ func (m *Machine) decode(l *raft.Log) (e Envelope, cmd any, err error) {
 }
 
 // Halted reports whether the machine has encountered a log entry that it cannot decode. A halted
-// machine applies no further entries.
+// machine applies no further entries. It takes no snapshots either, and its server starts no leader
+// tasks and shuts down.
 func (m *Machine) Halted() bool { return m.halted.Load() }
 
 // batch tracks progress through a batch of entries.
@@ -121,7 +123,8 @@ type batch struct {
 	open   *Txn
 	shared []*raft.Log
 	// done lists the committed transactions whose watchers have yet to be woken. If a command in
-	// this batch replaced the state, the first earlierEpochs of them belong to the replaced state.
+	// this batch has replaced the whole state, as a restore does, earlierEpochs is how many of
+	// those transactions came before that command.
 	done          []*Txn
 	earlierEpochs int
 }
@@ -140,8 +143,9 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 	if version > m.logVersion.Load() {
 		m.logVersion.Store(version)
 	}
-	// Later entries must see a new protocol version in their base view, so the entry that records it
-	// gets its own transaction.
+	// An entry that raises the state's protocol version must not share a transaction with later
+	// entries. They read the version from the view on which their transaction is based, and would
+	// miss the change.
 	raisesProtocol := version == protocol13 && b.view.Protocol() < protocol13
 	shared := l.Index <= m.shareThrough && spec.sharesTxn && !raisesProtocol
 	if b.open != nil && !(shared && b.open.canAdvance()) {
@@ -201,8 +205,8 @@ func (b *batch) rebuild() {
 	}
 }
 
-// replace finishes a command that starts a new epoch, such as a [Restore]. It publishes next as the
-// new state or, if err is not nil, returns the refusal.
+// replace finishes a command that replaces the state as a whole, such as a [Restore]. It publishes
+// next as the new state or, if err is not nil, returns the refusal.
 func (b *batch) replace(logIndex uint64, cmd any, next *View, err error) Result {
 	if err != nil {
 		result := outcome(err)
@@ -231,7 +235,9 @@ func (b *batch) close() {
 }
 
 // Expect tells the machine that the log is about to be replayed up to the index last. Entries that
-// are too old to remain in the history can then share transactions, which shortens startup.
+// are too old to remain in the history can then share transactions, which shortens startup. No
+// reader needs the states between those entries, and tree nodes are then copied once per batch. The
+// state hash is still recorded for every entry.
 func (m *Machine) Expect(last uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

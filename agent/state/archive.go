@@ -52,7 +52,8 @@ type ArchiveMeta struct {
 	// At is the leader's time of the last command in the snapshot.
 	At time.Time
 	// ShortNumbers is true if all servers supported [ShortNumbersVersion] when the snapshot was
-	// saved. A restore of the snapshot may then set [Restore.ShortNumbers].
+	// saved. A restore of the snapshot may then continue with indexes of at most 14 digits; see
+	// [Restore.ShortNumbers].
 	ShortNumbers bool `json:",omitempty"`
 }
 
@@ -176,8 +177,9 @@ func LoadArchive(r io.Reader, fileBytes int64) (ArchiveMeta, *View, error) {
 	return readArchive(r, nil, readOptions{guard: &loadGuard{available: func() int64 { return memory.Available() - fileBytes }}})
 }
 
-// InspectArchive verifies a snapshot file like [VerifyArchive] and counts its rows,
-// but does not keep them in memory.
+// InspectArchive verifies a snapshot file like [VerifyArchive] and counts its rows, but does not
+// keep them in memory. The CLI and the agent that receives an upload both call it, so a corrupt
+// file is rejected before any server loads it.
 func InspectArchive(r io.Reader, o InspectOptions) (ArchiveMeta, Inspection, error) {
 	in, guard := newInspector(o), &loadGuard{}
 	if o.Keys { // the counts can need one entry for every key
@@ -224,7 +226,8 @@ func readArchive(r io.Reader, state io.Writer, o readOptions) (ArchiveMeta, *Vie
 	a.tar = tar.NewReader(a.in)
 	meta, view, err := a.read(state)
 	if a.in.err != nil {
-		// The decompression error is the cause of any error from a.read, and is more informative.
+		// If the decompression has failed, report that error. It is the cause of any error from
+		// a.read, and is more informative.
 		err = a.decompressionError(a.in.err, size.n)
 	}
 	if err != nil {
@@ -425,7 +428,8 @@ func (a *archiveReader) state(meta ArchiveMeta, state io.Writer) (*View, [sha256
 	cluster := view.Cluster()
 	switch {
 	case meta.Index < view.Index:
-		// After a restore, the log would continue at an index that the state has already passed.
+		// The state's index must not exceed the index in the metadata. After a restore, the log
+		// would otherwise continue at an index that the state has already passed.
 		return nil, none, damaged("its %s declares index %d, but its state is at index %d", archiveMeta, meta.Index, view.Index)
 	case meta.Cluster != hex.EncodeToString(cluster[:]):
 		return nil, none, damaged("its %s names the cluster %s, but its state belongs to cluster %x", archiveMeta, meta.Cluster, cluster)
@@ -449,7 +453,8 @@ func (k *errorRecorder) Write(b []byte) (int, error) {
 }
 
 // next advances to the next file of the tar archive, and returns its size. It returns an error
-// unless the file has the given name and at most limit bytes.
+// unless the file has the given name and at most limit bytes. The name is only compared, and never
+// used as a path.
 func (a *archiveReader) next(name string, limit int64) (int64, error) {
 	head, err := a.tar.Next()
 	switch {
@@ -505,10 +510,10 @@ func (a *archiveReader) end() error {
 // Rehome returns a copy of v that can be restored into a cluster. The copy has the given cluster
 // ID, or no ID if cluster is zero, and belongs to no [Machine].
 //
-// The caller must choose restored between the highest index that the cluster has returned to
-// clients and the index of the restore itself. That index becomes the view's index and the minimum
-// index of every response. It also becomes the fencing token of every held lock, so that older
-// tokens stay invalid.
+// The argument restored must lie between the highest index that the cluster has returned to clients
+// and the index of the restore itself. That index becomes the view's index and the minimum index of
+// every response. It also becomes the fencing token of every held lock, so that older tokens stay
+// invalid.
 func (v *View) Rehome(cluster ClusterID, restored uint64) *View {
 	tx := v.begin(newRowEncoder(), max(v.Index, restored), v.At)
 	if cluster == (ClusterID{}) {

@@ -82,8 +82,8 @@ func TestDamagedArchiveIsNeverRead(t *testing.T) {
 	for i := range whole {
 		bent := append([]byte{}, whole...)
 		bent[i] ^= 0x10
-		// Some bits mean nothing, as in the head (RFC 1952 §2.3) and between blocks
-		// (RFC 1951 §3.2.4): then nothing is lost.
+		// Some bits of a gzip file have no meaning, as in the header (RFC 1952 §2.3) and between
+		// blocks (RFC 1951 §3.2.4). If the file is accepted, its content must be unchanged.
 		if meta, got, err := VerifyArchive(bytes.NewReader(bent), nil); err == nil {
 			ignored++
 			if got.Hash() != v.Hash() || !reflect.DeepEqual(meta, want) {
@@ -242,7 +242,8 @@ func TestArchivesThatAreRefused(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), c.want) || v != nil {
 			t.Errorf("%s: got %v, want an error with %q", c.name, err, c.want)
 		}
-		// What is refused early is not unfolded first.
+		// A state in a foreign format must be rejected at its start, before all of it is
+		// decompressed.
 		if c.name == "foreign state" && state.Len() > 2*blockSize {
 			t.Errorf("%s: %d bytes were unfolded", c.name, state.Len())
 		}
@@ -265,7 +266,8 @@ func TestArchiveFaults(t *testing.T) {
 		b[i] ^= 0xff
 		return b
 	}
-	// Without compression a file can be cut where it is wanted.
+	// Build an uncompressed gzip file, so that the test can truncate it at a known place in the tar
+	// archive.
 	var plain bytes.Buffer
 	zip, err := gzip.NewWriterLevel(&plain, gzip.NoCompression)
 	if err != nil {
@@ -281,7 +283,7 @@ func TestArchiveFaults(t *testing.T) {
 	if err := zip.Close(); err != nil {
 		t.Fatal(err)
 	}
-	const head, fill = 10 + 5, 512 // of the gzip with its first block, and of a tar
+	const head, fill = 10 + 5, 512 // the sizes of the gzip header with its first block header, and of a tar block
 	meta := head + fill + len(files[0].body)
 	state := head + fill + (len(files[0].body)+fill-1)/fill*fill + fill
 	for name, c := range map[string]struct {
@@ -357,7 +359,7 @@ func TestRehomeKeepsAllButTheClusterID(t *testing.T) {
 	for i, row := range want {
 		if e, ok := row.(*kv.Entry); ok {
 			held := *e
-			held.Fence = 99 // no fence of before the restore holds
+			held.Fence = 99 // a restore gives each held lock a new fencing token
 			want[i] = &held
 		}
 	}
@@ -409,7 +411,7 @@ func TestInspectCountsAllRowsOnce(t *testing.T) {
 	if rows != len(rowsOf(v)) || size != in.Size || in.Keys == nil || len(in.Keys) != 0 {
 		t.Errorf("%d rows of %d, %d bytes of %d, keys %v", rows, len(rowsOf(v)), size, in.Size, in.Keys)
 	}
-	// All that a snapshot is besides are its head, its end and one block.
+	// Apart from its rows, the snapshot has only a header, a trailer and the framing of one block.
 	if rest := int64(b.Len()) - in.Size; rest < 0 || rest > 300 {
 		t.Errorf("a snapshot of %d bytes has rows of %d", b.Len(), in.Size)
 	}
@@ -417,7 +419,7 @@ func TestInspectCountsAllRowsOnce(t *testing.T) {
 	for _, a := range in.Types {
 		found[a.Name] = a.Count
 	}
-	// A registration is a node, an instance and its checks.
+	// The type Register counts nodes, instances and checks.
 	if found["KVS"] != 7 || found["Tombstone"] != 1 || found["Register"] < 3 || found["Index"] == 0 {
 		t.Errorf("the types are %v", found)
 	}

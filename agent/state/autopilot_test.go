@@ -38,7 +38,7 @@ func TestAutopilotConfiguration(t *testing.T) {
 		modified uint64
 	}{
 		{5, true, 3, false, 0, 0},
-		{6, true, 0, true, 6, 6}, // what the configuration file says, when there is none
+		{6, true, 0, true, 6, 6}, // index 0 writes only if no configuration is stored, as for the initial settings
 		{7, true, 0, false, 6, 6},
 		{8, true, 5, false, 6, 6},
 		{9, true, 6, true, 6, 9},

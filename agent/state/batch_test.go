@@ -13,7 +13,7 @@ func TestExpectedEntriesComeToTheSame(t *testing.T) {
 	for seed := range uint64(20) {
 		logs := randomLog(t, seed, 300)
 		one, joined := NewMachine(), NewMachine()
-		joined.Expect(MaxHistoryChanges + 250) // the last 50 are remembered
+		joined.Expect(MaxHistoryChanges + 250) // only the last 50 entries enter the history
 		r := rand.New(rand.NewPCG(seed, 5))
 		for len(logs) > 0 {
 			n := min(1+r.IntN(64), len(logs))

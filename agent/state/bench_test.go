@@ -80,7 +80,8 @@ func BenchmarkEntries(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		// What the library makes of bytes that leave out as much as ours.
+		// For the library's decoder, use an encoding that omits zero fields as ours does, but has
+		// no references between entries.
 		same, err := EncodeAnswer(apart(entries))
 		if err != nil {
 			b.Fatal(err)

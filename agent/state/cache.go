@@ -58,8 +58,8 @@ func (v *View) IndexOf(q any, w *mvcc.Watch) (uint64, bool) {
 	return max(spec.cacheIndex(v, q, w), v.restored), true
 }
 
-// Mortal reports whether value is a KV entry with a TTL. Resetting the TTL does not
-// change the entry's index, so such a response cannot be revalidated by index.
+// Mortal reports whether value is a KV entry with a TTL. Restarting the TTL changes the entry but
+// not its index, so a cache cannot tell from the index whether such a response is still current.
 func Mortal(value any) bool {
 	e, ok := value.(*kv.Entry)
 	return ok && e != nil && e.Life != 0

@@ -16,7 +16,8 @@ import (
 // The output is byte for byte what the library would write: each field with its name, sorted by
 // name. (The sparse types, which omit zero fields, are the exception.) A single method per struct
 // handles both directions, so encoding and decoding cannot disagree. Other types, and input in any
-// other layout, fall back to the library.
+// other layout, fall back to the library. A randomized test checks that both encodings agree. New
+// types should use the library.
 
 // canonical is the hand-written msgpack encoder and decoder. It is not safe for concurrent use. It
 // never modifies a value that it encodes, because other goroutines may be reading that value.
@@ -27,11 +28,11 @@ type canonical struct {
 	reading bool
 	// failed is set if the input does not have the exact layout that this encoder produces.
 	failed bool
-	// sparse is set if fields with a zero value are omitted. The value to decode into must then be
-	// zero, because omitted fields are not cleared.
+	// sparse is set if struct fields with a zero value are omitted. The value to decode into must
+	// then be zero, because omitted fields are not cleared.
 	sparse bool
-	// count is the number of fields of the current sparse struct that have been written, or that
-	// remain to be read.
+	// count is the number of fields of the current struct that have been written, or that remain to
+	// be read. It is used only for structs whose zero fields are omitted.
 	count int
 
 	keys []string // scratch space to sort a map's keys
@@ -73,7 +74,8 @@ func (c *canonical) any(v any) bool {
 	case *kv.Set:
 		c.set(v)
 	case *kv.Entry:
-		// The library encodes a nil query result, and entries that use the omitempty fields.
+		// Leave two cases to the msgpack library: a nil query result, and the encoding of an entry
+		// with a fencing token or a TTL, whose fields are otherwise omitted.
 		if v == nil || (!c.reading && (v.Fence != 0 || v.Life != 0)) {
 			return false
 		}
@@ -166,7 +168,8 @@ func (c *canonical) registration(r *health.Register) {
 }
 
 // reuseChecks returns a slice of n checks to decode into, and reuses the memory of checks if
-// possible. It returns nil if there is false, which means that the encoded list is nil.
+// possible. The parameter "there" is false if the encoded list is nil, and the result is then nil
+// too.
 func (c *canonical) reuseChecks(checks []health.Check, n int, there bool) []health.Check {
 	switch {
 	case !there:
@@ -237,7 +240,8 @@ func (c *canonical) locality(name string, l **catalog.Locality) {
 }
 
 func (c *canonical) instance(s *catalog.Service) {
-	// Ports is omitted if it is empty, so that other instances keep their encoding and their hash.
+	// An instance has 17 fields, and Ports as an 18th only if it has named ports. Instances without
+	// named ports thus keep the encoding and the hash that earlier releases gave them.
 	const alwaysPresent = 17
 	fields, withPorts := alwaysPresent, len(s.Ports) > 0
 	if c.reading {

@@ -5,6 +5,9 @@ import "github.com/muster-sd/muster/kv/etcd"
 // etcdValue encodes or decodes the values that every etcd put involves: its command, its rows and
 // its result. It omits zero fields. It returns false for any value that the msgpack library must
 // handle.
+//
+// This code cannot be removed, although it does not measurably speed up puts. The library would not
+// omit the zero fields, and the state hashes of released versions depend on these exact bytes.
 func (c *canonical) etcdValue(v any) bool {
 	c.sparse = true
 	defer func() { c.sparse = false }()

@@ -8,7 +8,8 @@ import (
 	"github.com/muster-sd/muster/kv/etcd"
 )
 
-// A field that the hand-written encoding lacks would be lost from the log or from snapshots.
+// The hand-written etcd encoding must cover every field. A field that it lacks would be lost from
+// the log or from snapshots.
 func TestEtcdEncodingKeepsEveryField(t *testing.T) {
 	write, result, version, meta := new(etcd.Write), new(etcd.Result), new(etcd.Version), new(etcd.Meta)
 	all := []any{write, result, version, meta}

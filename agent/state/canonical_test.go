@@ -97,7 +97,7 @@ func TestByHandIsWhatTheLibraryDoes(t *testing.T) {
 				if i > 0 {
 					randomize(r, reflect.ValueOf(v).Elem())
 					if e, ok := v.(*kv.Entry); ok {
-						e.Fence, e.Life, e.Born, e.BornAt = 0, 0, 0, 0 // TestLockedEntriesAreWrittenByTheLibrary
+						e.Fence, e.Life, e.Born, e.BornAt = 0, 0, 0, 0 // TestLockedEntriesAreWrittenByTheLibrary covers these fields
 					}
 				}
 				want := library(t, v)

@@ -122,8 +122,8 @@ func (c *canonical) end(o structState) {
 }
 
 // present handles a value that may be nil, and reports whether a non-nil value follows. When
-// encoding, it writes a msgpack nil if there is false. When decoding, it consumes a nil if one
-// comes next.
+// encoding, it writes a msgpack nil if the parameter "there" is false. When decoding, it consumes a
+// nil if one comes next.
 func (c *canonical) present(there bool) bool {
 	switch {
 	case c.reading:
@@ -153,9 +153,9 @@ func (c *canonical) nextMapHas(n int) bool {
 // and false if the list is nil.
 func (c *canonical) list(n int, there bool) (int, bool) { return c.length(n, there, 0x90, 0xdc) }
 
-// length encodes or decodes the header of a list or map. A length below 16 is stored in the low
-// bits of the type byte short. A 16-bit length follows the type byte long, and a 32-bit length
-// follows the type byte long+1.
+// length encodes or decodes the header of a list or map. The parameters short and long are msgpack
+// type bytes. A length below 16 is stored in the low bits of short. A 16-bit length follows the
+// byte long, and a 32-bit length follows the byte long+1.
 func (c *canonical) length(n int, there bool, short, long byte) (int, bool) {
 	if !c.present(there) {
 		return 0, false

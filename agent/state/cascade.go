@@ -91,7 +91,7 @@ func (tx *Txn) sessionGone(id string) {
 
 // updateSessionChecks sets the status of the checks that monitor the session s. Those are the
 // checks of type "session" on the session's node whose SessionName is the session's name. The
-// string is completes their output, as in "Session 'ID' is invalid".
+// parameter "is" ends their output, as in "Session 'ID' is invalid".
 func (tx *Txn) updateSessionChecks(s *session.Session, status health.Status, is string) {
 	if tx.isShared(s.Node) {
 		return // skip the scan: a shared node has no session checks

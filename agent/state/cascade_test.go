@@ -51,8 +51,8 @@ func TestWhatMoves(t *testing.T) {
 	story := []struct {
 		what  string
 		cmd   any
-		moves []string // indexes that are the command's
-		wakes []string // watches that fire, if not the same
+		moves []string // the queries whose index must become the command's
+		wakes []string // the queries that must be woken, if they differ from moves
 	}{
 		{"a node", node("n1", "10.0.0.1"), []string{"nodes", "n1"}, nil},
 		{"the same node again", node("n1", "10.0.0.1"), nil, nil},
@@ -105,8 +105,9 @@ func TestWhatMoves(t *testing.T) {
 				woken = append(woken, r.name)
 			}
 		}
-		// What is not there has the index of its table, and wakes for neighbours
-		// now and then: the reader looks again and sleeps on.
+		// A query for something that does not exist has the index of its table, and may be woken by
+		// changes to its neighbors. That is harmless, because the reader checks its result and
+		// keeps waiting.
 		for _, name := range step.moves {
 			if !slices.Contains(moved, name) {
 				t.Errorf("%s: the index of %s does not move", step.what, name)
@@ -145,7 +146,8 @@ func empty(value any) bool {
 func fired(w *mvcc.Watch) bool {
 	done, cancel := canceled()
 	defer cancel()
-	// A watch that has fired wins at once; one that has not ends by the context.
+	// If the watch has fired and the context is canceled too, Wait can return either result. Repeat
+	// the call until a fired watch is almost certain to be seen.
 	for range 64 {
 		if w.Wait(done, nil) {
 			return true

@@ -47,8 +47,8 @@ func (v *View) changes(q *health.Changes, w *mvcc.Watch) reply[*health.Changed] 
 			return fail(err)
 		}
 		if !budget.addSteps(steps) {
-			// The code Compacted makes the stream start again from the current state, which may be
-			// small enough to fit the limit.
+			// Return the code Compacted, which makes the change stream start again from the current
+			// state. That state may be small enough to fit the size limit of a response.
 			return fail(repeatError(mvcc.Compacted, "watches", i+1))
 		}
 		out.Steps = append(out.Steps, steps...)
@@ -65,9 +65,9 @@ func (v *View) currentRows(f health.Followed, w *mvcc.Watch) (r health.Rows) {
 	switch f.Kind {
 	case health.FollowService:
 		r.Entries, _ = v.Health.Service(v.Catalog, &health.ServiceQuery{Service: f.Name}, w)
-		// Compute the published weights on the server, as the later steps of the stream do. A step
-		// has only some of the service's entries, which is not enough for the receiver to compute
-		// them.
+		// Compute the instances' published weights here on the server, as for the later events of
+		// the change stream. Such an event has only some of the service's instances, from which the
+		// receiver could not compute the weights.
 		r.Entries = health.Publish(r.Entries, health.Caller{})
 	case health.FollowKey:
 		e, _ := v.KV.Get(&kv.Get{Key: f.Name}, w)
@@ -84,8 +84,8 @@ func (v *View) currentRows(f health.Followed, w *mvcc.Watch) (r health.Rows) {
 	return r
 }
 
-// stepsOf returns the changes to the watch target f after the index since, newest first. of is the
-// position of f in the query.
+// stepsOf returns the changes to the watch target f after the index since, newest first. The
+// parameter "of" is the position of f in the query.
 func (v *View) stepsOf(f health.Followed, of int, since uint64, w *mvcc.Watch) ([]health.Step, error) {
 	if since >= max(v.Index, 1) && w == nil {
 		return nil, nil

@@ -34,12 +34,15 @@ type command[C any] struct {
 	// apply executes the command. It must be deterministic, and its effect on the
 	// state must never change once released. A refused result rolls it back.
 	apply func(*Txn, *C) Result
-	// returns replaces apply for a command with a typed result; see [typed].
+	// returns replaces apply for a command with a typed result; see [typed]. New commands should
+	// use it, and return their results in Result.Payload. Released commands keep their own fields
+	// in Result, because agents of older releases read them.
 	returns typedApply[C]
 
 	// sharesTxn lets the command share a transaction with other log entries during replay. Set it
 	// only if the command is rarely refused after it has changed a row, because the shared
-	// transaction must then be rebuilt, which is slow.
+	// transaction must then be rebuilt, which is slow. The tables that it changes must opt in too;
+	// see table.advance.
 	sharesTxn bool
 
 	// serversOnly makes the leader accept the command only from servers. It is for commands with

@@ -16,8 +16,9 @@ type derived struct {
 	tags  atomic.Pointer[[]catalog.Derived[catalog.ServiceTags]]
 }
 
-// lastDerived returns the cache that a read of v should use and update. A point-in-time read gets
-// an empty cache, so that it does not replace the results that were cached for the current state.
+// lastDerived returns the cache of per-service results that a read of v should use and update. A
+// point-in-time read gets an empty cache, so that it does not replace the results that were cached
+// for the current state.
 func (v *View) lastDerived() *derived {
 	if v.past || v.derived == nil {
 		return new(derived)

@@ -180,7 +180,9 @@ func TestListsReadOnlyTheServicesThatChanged(t *testing.T) {
 	}
 }
 
-// Caches reuse a list while its index is the same, and a cached blocking query watches only what IndexOf adds.
+// The index of each cached list must change whenever the list does, and IndexOf must watch every
+// row that can change it. Caches reuse a list while its index is the same, and a cached blocking
+// query watches only what IndexOf adds.
 func TestIndexCoversEachCachedList(t *testing.T) {
 	rack := map[string]string{"rack": "1"}
 	queries := []any{

@@ -207,7 +207,7 @@ var aclDomain = domain{
 		},
 		query[acl.ResolveQuery, *acl.Resolved]{
 			kind: 102, response: 102,
-			// Package rights fills in the permissions.
+			// The response lacks the token's permissions here. Package rights adds them.
 			read: func(v *View, _ *acl.ResolveQuery, w *mvcc.Watch) reply[*acl.Resolved] {
 				return single(&acl.Resolved{Cluster: v.aclCluster(), Predecessor: v.Predecessor()}, v.ACL.Index(w))
 			},

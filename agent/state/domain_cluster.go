@@ -46,8 +46,8 @@ var clusterDomain = domain{
 		},
 		command[CheckHash]{
 			kind: kindMaySkip | 4, since: 2,
-			// The machine handles this command itself, in applyBatch, because comparing hashes
-			// needs no transaction.
+			// The apply function does nothing. The machine handles this command itself, in
+			// applyBatch, because comparing hashes needs no transaction.
 			apply: always(func(*Txn, *CheckHash) {}),
 		},
 	},
@@ -88,8 +88,9 @@ type Begin struct {
 	Cluster ClusterID `codec:"Cluster"`
 }
 
-// CheckHash makes every server compare its state hash at Index with the proposer's. It
-// does not change the state. See [Machine.Check].
+// CheckHash makes every server compare its state hash at Index with the proposer's. It does not
+// change the state, not even its index, so servers of older releases can skip it without diverging.
+// See [Machine.Check].
 type CheckHash struct {
 	Index uint64   `codec:"Index"`
 	Hash  mvcc.Sum `codec:"Hash"`

@@ -114,8 +114,8 @@ var etcdDomain = domain{
 		query[etcd.KeyQuery, *etcd.Version]{
 			kind: 42, response: 42,
 			read: func(v *View, q *etcd.KeyQuery, w *mvcc.Watch) reply[*etcd.Version] {
-				// Never mark the reply as missing. For a missing result, [View.News] would consult
-				// the history, which does not include the etcd store.
+				// Never mark the reply as missing (empty). For a missing result, [View.News] would
+				// consult the history, which does not include the etcd store.
 				version, index, err := v.Etcd.Key(q, w)
 				return reply[*etcd.Version]{value: version, changed: index, err: err}
 			},

@@ -43,14 +43,21 @@ var generationDomain = domain{
 
 // RecordSync is the command with which an agent reports that the catalog has all of its
 // registrations. It changes the state only once for each node and [mvcc.Generation].
+//
+// An agent sends it after a full anti-entropy sync in which nothing was rejected. It also does so
+// when the cluster or the agent starts for the first time, because other agents may still serve
+// former instances of the node from their caches. The servers refuse the command if the state was
+// replaced after the read with which the sync began.
 type RecordSync struct {
 	Node string `codec:"Node"`
-	// Cluster and Index are from the metadata of the read with which the agent began its full sync.
+	// Cluster and Index identify the state from which the agent read its node when it began its
+	// full sync. They are from the metadata of that read.
 	Cluster uint64 `codec:"Cluster"`
 	Index   uint64 `codec:"Index"`
 }
 
-// nodeSync is the row that a [RecordSync] command stores. Snapshot files omit it.
+// nodeSync is the row that records that a node's agent has completed a full anti-entropy sync; see
+// [RecordSync]. Snapshot files omit it, but it survives a restore that keeps the registrations.
 type nodeSync struct {
 	Node  string `codec:"Node"`
 	Index uint64 `codec:"Index"`
@@ -92,7 +99,7 @@ func (m *Machine) Describe(v *View) (mvcc.Generation, mvcc.Lineage) {
 }
 
 // syncedAt returns the index of the [RecordSync] of a node's agent. It returns zero if the agent
-// has not synced in the current generation.
+// has not synced since the servers last may have lost data.
 func (v *View) syncedAt(node string) uint64 {
 	if s, ok := v.syncs.Get(syncKey(node), nil); ok && s.Index > v.basis().Recovery {
 		return s.Index

@@ -147,8 +147,9 @@ func (tx *Txn) write(c *kv.Write) Result {
 		case c.Op.Verb == kv.VerbLock:
 			return outcome(fmt.Errorf("raft apply failed: invalid session %q", c.Op.Session))
 		}
-		// Earlier releases refuse this entry, which leaves their view's index unchanged. Discard
-		// the transaction to reach the same state.
+		// An unlock with an unknown session returns false. Earlier releases refuse such a log
+		// entry, which leaves their view's index unchanged. Discard the transaction to reach the
+		// same state.
 		tx.discarded = true
 		return Result{}
 	}

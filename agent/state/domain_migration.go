@@ -22,8 +22,9 @@ var migrationTable = table[*migration.Table, *migration.Txn]{
 
 func (tx *Txn) migration() *migration.Txn { return tx.open(migrationTable).(*migration.Txn) }
 
-// migrationDomain holds the state of a migration from Consul. None of its commands shares a
-// transaction with other log entries, so tx.base.Migration is always up to date.
+// migrationDomain holds the state of a migration from Consul. Each of its commands runs in a
+// transaction of its own, so the view on which a transaction is based (tx.base) always has the
+// current migration state.
 var migrationDomain = domain{
 	table: migrationTable,
 	rows: []rowDecl{

@@ -38,7 +38,7 @@ var protocolDomain = domain{
 
 // RecordProtocol is both the command and the row that record a protocol version that all servers
 // support. The recorded version never decreases, and a server that does not support it cannot join.
-// Snapshot files omit the row.
+// Snapshot files omit the row. A restore keeps the version that is currently recorded.
 type RecordProtocol struct {
 	Version int `codec:"Version"`
 }

@@ -45,8 +45,9 @@ var restoreDomain = domain{
 	},
 	commands: []commandDecl{
 		command[RestorePart]{
-			// Proceed even if an absent server's version is unknown. The alternative would be a
-			// restore that bypasses the Raft log, which is the greater risk.
+			// Allow this command even if a server is absent and its protocol version is unknown.
+			// The alternative would be a restore that bypasses the Raft log, which is the greater
+			// risk.
 			kind: 5, since: RestoreVersion, ignoresAbsent: true,
 			apply: func(tx *Txn, c *RestorePart) Result { return outcome(tx.stage(c)) },
 		},
@@ -78,7 +79,7 @@ var restoreDomain = domain{
 }
 
 // restoreVersion returns the protocol version that a [Restore] command, or the row that it writes,
-// requires if it uses generations or lineage.
+// requires. The arguments say whether it records a new [mvcc.Generation] and an [mvcc.Lineage].
 func restoreVersion(generation, lineage bool) int {
 	switch {
 	case lineage:
@@ -118,7 +119,8 @@ type Restore struct {
 	// unused, because all of its writes may have been lost.
 	Etcd      bool `codec:"Etcd,omitempty"`
 	ZooKeeper bool `codec:"ZooKeeper,omitempty"`
-	// NewGeneration is set after a recovery from quorum loss; see [mvcc.Generation].
+	// NewGeneration is set after a recovery from a loss of quorum. It tells agents that the servers
+	// may have lost writes; see [mvcc.Generation].
 	NewGeneration bool `codec:"NewGeneration,omitempty"`
 	// KeepRegistrations keeps the current instances and checks of agents and shared nodes, instead
 	// of reverting them to those in the snapshot.
@@ -127,9 +129,9 @@ type Restore struct {
 	// [mvcc.Lineage].
 	RecordLineage bool `codec:"RecordLineage,omitempty"`
 	// KeepJoining extends KeepRegistrations to agents that have registered their node, but have
-	// neither a serfHealth check nor a completed sync yet. After a loss of data, client agents stop
-	// serving an instance from their caches as soon as the catalog lists it, so the restore must
-	// not remove it again.
+	// neither a serfHealth check nor a completed sync yet. The restore must not remove their
+	// instances, because no cache would cover the gap. After a loss of data, client agents stop
+	// serving an instance from their caches as soon as the catalog lists it.
 	KeepJoining bool `codec:"KeepJoining,omitempty"`
 	// ShortNumbers continues the index and the etcd revision with at most 14 digits instead of 16.
 	// Lua writes numbers with only 14 digits, so its clients cannot repeat a longer one.
@@ -155,6 +157,10 @@ type ResetTime struct{}
 
 // TimeDelays is the command that enables timed lock delays. Lock delays that start afterwards last
 // until the leader ends them with [kv.EndDelays], instead of ending by the wall clock.
+//
+// The leader proposes it within a second of the creation of the first session with a lock delay of
+// at least [kv.MinTimedDelay]. A cluster without such sessions thus keeps the log format of earlier
+// releases. Until then, a forward jump of the leader's wall clock can end a lock delay early.
 type TimeDelays struct{}
 
 // basis is the row that relates the state to this cluster's Raft log: the offset between their
@@ -170,7 +176,8 @@ type basis struct {
 	// of the state from which that recovery started. Any writes between the two indexes were lost.
 	Recovery uint64 `codec:"Recovery,omitempty"`
 	Survived uint64 `codec:"Survived,omitempty"`
-	// These fields store the Began, Cluster, First and Last fields of [mvcc.Lineage].
+	// These fields say which earlier writes survived the last restore or recovery. They store the
+	// fields Began, Cluster, First and Last of [mvcc.Lineage].
 	Began         uint64 `codec:"Began,omitempty"`
 	SourceCluster uint64 `codec:"SourceCluster,omitempty"`
 	SourceFirst   uint64 `codec:"SourceFirst,omitempty"`
@@ -193,7 +200,8 @@ func (v *View) basis() basis {
 // offset because Raft cannot safely skip indexes.
 func (v *View) LogIndex(index uint64) uint64 { return index - min(index, v.basis().Offset) }
 
-// Upload returns the ID of the upload whose parts v holds, or "".
+// Upload returns the ID of the snapshot upload whose parts v holds for a restore in progress, or ""
+// if there is none.
 func (v *View) Upload() string {
 	if first, ok := v.restore.parts.Get(partKey(0), nil); ok {
 		return first.Upload
@@ -204,11 +212,13 @@ func (v *View) Upload() string {
 // Restored reports whether the last [Restore] used the upload with the given ID.
 func (v *View) Restored(upload string) bool { return v.basis().Upload == upload }
 
-// TimedDelays reports whether [TimeDelays] was applied.
+// TimedDelays reports whether the leader's timers end long lock delays, which is the case once
+// [TimeDelays] has been applied.
 func (v *View) TimedDelays() bool { return v.basis().TimedDelays }
 
 // ProvenVersion returns a protocol version that all servers are known to support. It is the version
-// recorded by [RecordProtocol] or, without such a record, a version whose features v already uses.
+// recorded by [RecordProtocol] if there is one. Otherwise it is derived from the features that v
+// already uses.
 func (v *View) ProvenVersion() int {
 	switch {
 	case v.Protocol() > 0:
@@ -246,7 +256,8 @@ func (tx *Txn) dropParts() {
 
 func partKey(number uint32) string { return string(binary.BigEndian.AppendUint32(nil, number)) }
 
-// restoreRows is the table of [restoreDomain].
+// restoreRows holds the parts of an uploaded snapshot, and the row that relates the state's indexes
+// to the Raft log; see [restoreDomain].
 type restoreRows struct {
 	basis mvcc.Map[*basis]
 	parts mvcc.Map[*RestorePart]

@@ -9,8 +9,9 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// entries encodes or decodes the result of a service's health query. The encoding differs from the
-// msgpack library's in two ways, which make it less than half as long:
+// entries encodes or decodes the result of a service's health query. The encoding is a released RPC
+// format, and must not change. It differs from the msgpack library's in two ways, which make it
+// less than half as long:
 //
 //   - Fields with a zero value are omitted. An empty list or map is still written, because it must
 //     stay distinct from nil.

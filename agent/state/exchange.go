@@ -12,8 +12,9 @@ import (
 //	response  [kind 1][format 1][msgpack body]
 //	result    [format 1][msgpack body]
 //
-// A decoded response equals the value that [View.Answer] returned, including its type
-// and the difference between nil and empty.
+// A decoded response equals the value that [View.Answer] returned, including its type and the
+// difference between nil and empty. A client therefore gets the same result from a server as from a
+// client agent.
 
 // responseSpec describes a type that a query or command returns.
 type responseSpec struct {

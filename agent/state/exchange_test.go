@@ -263,7 +263,7 @@ func TestEntriesWithOneFieldChanged(t *testing.T) {
 		seen := 0
 		try := func(path string) {
 			seen++
-			// Twice, so that the second could take what is the first one's.
+			// Encode the entry twice, so that the second copy can refer to the rows of the first.
 			mustAnswer(t, &health.ServiceQuery{}, []health.Entry{base, {Node: base.Node, Service: base.Service, Checks: base.Checks}})
 			mustAnswer(t, &health.ServiceQuery{}, apart([]health.Entry{base, base}))
 		}
@@ -347,7 +347,7 @@ func TestDamagedEntriesAreRefused(t *testing.T) {
 			t.Errorf("%q: got %v, want an error with %q", c.body, err, c.want)
 		}
 	}
-	// A later program may write fields that this one does not know.
+	// The decoder must skip unknown fields, which a later release may write.
 	mustRead(t, "\x91\x82\xa1x\x92\xc7\x02\x05\x01\x02\xcb\x00\x00\x00\x00\x00\x00\x00\x00\xa4Node\x82\xa1y\xd4\x01\x01\xa2ID\xa1i",
 		[]health.Entry{{Node: &catalog.Node{ID: "i"}}})
 }

@@ -19,9 +19,10 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The files of testdata hold the formats: what was once written is read for ever, and
-// written again as the same bytes. They only grow. A test that fails since a field was
-// added says that the field is written although it is zero: it needs "omitempty".
+// The golden files in testdata record the encodings. Whatever a release has written must stay
+// readable, and must re-encode to the same bytes, so lines are only ever added. If a test here
+// fails after you have added a field, the field is encoded although it is zero, and needs
+// "omitempty".
 
 var update = flag.Bool("update", false, "add to the golden files what they lack")
 
@@ -97,7 +98,7 @@ func TestGoldenEntries(t *testing.T) {
 			}
 		}
 		if len(all) == 0 {
-			continue // a version of fields alone
+			continue // this protocol version added only fields
 		}
 		for _, g := range readGolden(t, fmt.Sprintf("entries-%d.golden", version), all) {
 			e, cmd, err := Decode(g.data)
@@ -159,7 +160,7 @@ func TestGoldenExchange(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", g.name(), err)
 			}
-			if _, ok := value.([]health.Entry); ok { // whose fields were in another order
+			if _, ok := value.([]health.Entry); ok { // the first release encoded their fields in another order
 				if want := goldenHealthEntries(t); !reflect.DeepEqual(value, want) {
 					t.Errorf("%s is read as\n%s, want\n%s", g.name(), printed(value), printed(want))
 				}
@@ -264,7 +265,7 @@ func extended(typ, field reflect.Type) reflect.Type {
 	var fields []reflect.StructField
 	for i := range typ.NumField() {
 		f := typ.Field(i)
-		f.Anonymous = false // its tag names it all the same
+		f.Anonymous = false // the field's tag still gives it the same name
 		fields = append(fields, f)
 	}
 	return reflect.StructOf(append(fields, reflect.StructField{Name: "Later", Type: field, Tag: `codec:"Later,omitempty"`}))

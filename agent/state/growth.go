@@ -30,7 +30,8 @@ const (
 // [View.Growth] is [NoGrowth] for every view.
 func MayGrow(cmd any) bool {
 	spec := schema.commands.of(cmd)
-	// Commands that are exempt from the rate limit, such as renewals, never count as growth.
+	// Commands that are exempt from the rate limit, such as renewals, are never refused for lack of
+	// memory either.
 	return spec != nil && !spec.noRateLimit && (spec.grows == nil || spec.grows(cmd))
 }
 

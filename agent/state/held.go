@@ -29,8 +29,14 @@ func (v *View) readHeld(q *health.HeldQuery, w *mvcc.Watch) reply[[]health.Verdi
 }
 
 // verdict reports whether the instance or node t is confirmed to be up or down, or whether the
-// catalog may be wrong about it because of a loss of data. A row counts as evidence only if it was
-// written after the last restore or recovery.
+// catalog may be wrong about it because of a loss of data. A drain that was created after the last
+// restore or recovery confirms that an instance is down. The state is also confirmed in any of
+// these cases:
+//   - The node's agent has reported a full sync since the servers last may have lost data.
+//   - The instance, one of its checks, or a critical check of its node was written after the last
+//     restore or recovery. Older rows do not count, because their indexes can come from another
+//     cluster.
+//   - The target is a node that exists and has no agent, so that no sync will ever come for it.
 func (v *View) verdict(t health.HeldTarget) health.Verdict {
 	if v.drainedSinceRestore(t) {
 		return health.ConfirmedDown

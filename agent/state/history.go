@@ -27,13 +27,18 @@ type Record struct {
 // oldest records when it exceeds [MaxHistoryChanges] or [MaxHistoryBytes], but always keeps the
 // newest record. It is kept only in memory, and is not part of snapshots. It is safe for concurrent
 // use.
+//
+// The history is complete: replaying its changes on any retained view reproduces the later views,
+// except for the etcd and ZooKeeper stores. Keeping a view for only some commands would not lower
+// the peak memory use, and point-in-time reads would have to rebuild the missing views.
 type History struct {
 	mu      sync.Mutex
 	records []Record // ordered by index; records[0] is the starting view
 	backing []Record // the array that records is a slice of
 	changes int
 	bytes   int
-	// limit replaces MaxHistoryBytes if it is positive and lower.
+	// limit is the history's memory limit in bytes. It applies only if it is positive and lower
+	// than MaxHistoryBytes.
 	limit int
 	// removals, loops and failures track removed services, crash loops and failing checks. They are
 	// kept apart from the records, which a busy cluster evicts within minutes.
@@ -64,7 +69,7 @@ func (h *History) reset(v *View) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.records) > 0 && h.records[0].View.epoch != v.epoch {
-		h.loops = overview.CrashLoops{} // removals stay valid for services that v lacks
+		h.loops = overview.CrashLoops{} // keep h.removals, which stay valid for services that v lacks
 	}
 	h.records, h.backing, h.failures = nil, nil, failureTimes{}
 	h.append(Record{View: v})
@@ -91,16 +96,17 @@ func (v *View) forHistory() *View {
 func retained(changes []mvcc.Change, j *mvcc.Journal) int {
 	rows := j.Bytes()
 	if rows > 2*changeOverhead {
-		// Long lists of short strings are much larger in memory than encoded.
+		// Measure the replaced rows in memory too. Their encoded size can be far too low, for
+		// example for a long list of short strings.
 		replaced := 0
 		for _, c := range changes[:min(len(changes), MaxHistoryChanges)] {
 			replaced += AnswerSize(c.Before)
 		}
 		rows = max(rows, replaced)
 	}
-	// Changes in deep or wide trees copy more tree nodes than changeOverhead allows for. The
-	// journal's count is doubled, because it excludes secondary indexes, which may copy as much
-	// again.
+	// changeOverhead assumes a typical number of copied tree nodes, which changes in deep or wide
+	// trees exceed. Use the journal's count of copied bytes in that case. Double it, because it
+	// excludes secondary indexes, which may copy as much again.
 	return rows + max(changeOverhead*len(changes), 2*j.Copied())
 }
 
@@ -125,8 +131,8 @@ func (h *History) add(r Record, j *mvcc.Journal) {
 func (h *History) evict() {
 	drop, limit := 0, min(cmp.Or(h.limit, MaxHistoryBytes), MaxHistoryBytes)
 	for drop < len(h.records)-1 && (h.changes > MaxHistoryChanges || h.bytes > limit) {
-		// The next record becomes the starting view of the history. Its changes are dropped,
-		// because they refer to the view that is being evicted.
+		// Evict the oldest record. The record after it becomes the view at which the history
+		// starts. Drop that record's changes, because they refer to the evicted view.
 		next := &h.records[drop+1]
 		h.changes -= len(next.Changes)
 		h.bytes -= next.cost

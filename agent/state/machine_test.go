@@ -351,7 +351,7 @@ func TestRestoreWakesAllWhoWait(t *testing.T) {
 func TestHistoryIsBoundedByBytes(t *testing.T) {
 	parallel.Long(t)
 	parallel.SingleThreaded(t)
-	n := 200_000 // several times what it holds
+	n := 200_000 // several times the capacity of the history
 	m := NewMachine()
 	value := make([]byte, 1024)
 	batch := make([]*raft.Log, 0, 64)
@@ -378,7 +378,7 @@ func TestHistoryIsBoundedByBytes(t *testing.T) {
 	}
 	steps = nil
 
-	// What the history really keeps alive is no more than what it is charged with.
+	// The memory that the history really keeps alive must not exceed its own estimate.
 	charged := m.History().Bytes()
 	with := heap()
 	m.history.reset(m.View())

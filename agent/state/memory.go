@@ -110,8 +110,9 @@ type meter Txn
 func (m *meter) Measure(row any) uint32 {
 	n := rowBytes(row)
 	if s, ok := row.(*catalog.Service); ok && (*Txn)(m).Catalog().SharesMeta(s) {
-		// The instance shares its Meta map with another instance, so do not count the map's table
-		// again. Its strings still count, because the other instance may be deleted first.
+		// The instance shares its Meta map with another instance, so do not count the map's hash
+		// table again. The map's strings still count, because the other instance may be deleted
+		// first.
 		n -= mapTableBytes(reflect.ValueOf(s.Meta))
 	}
 	return uint32(n)

@@ -141,7 +141,8 @@ func TestEstimateAgreesWithTheHeap(t *testing.T) {
 			before := heap()
 			tx := newView().begin(rows, 1, 1)
 			for n := range c.rows {
-				// Decoding gives the row the allocations that it has on a server.
+				// Decode the row from its encoding, so that it has the same allocations as on a
+				// server.
 				row := spec.new()
 				if err := newDecoder().decode(rows.inPlace(nil, generate(newRowShape(n, c.textBytes, c.elements)))[1:], row); err != nil {
 					t.Fatal(err)
@@ -150,7 +151,7 @@ func TestEstimateAgreesWithTheHeap(t *testing.T) {
 			}
 			v := tx.commit()
 			live, estimate := float64(heap())-float64(before), float64(v.Bytes()+v.ReclaimableBytes())
-			if ratio := estimate / live; live > 100<<10 && (ratio < 0.7 || ratio > 1.3) { // less is mostly noise
+			if ratio := estimate / live; live > 100<<10 && (ratio < 0.7 || ratio > 1.3) { // smaller measurements are mostly noise
 				t.Errorf("%s, %s: estimated %.0f bytes per row, measured %.0f", spec.name, name, estimate/float64(c.rows), live/float64(c.rows))
 			}
 			runtime.KeepAlive(v)

@@ -11,12 +11,14 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// A command that Guard overlooks would change an object that Consul still owns.
+// The migration's Guard must cover every command that is not listed here. A command that it
+// overlooked could change an object that Consul still owns.
 func TestGuardCoversEveryCommand(t *testing.T) {
 	unguarded := strings.Fields(
-		// Consul has no such data, or the migration merges it node by node.
+		// These commands change data that Consul does not have, or that the migration merges node
+		// by node.
 		"bridge. catalog. etcd. migration. session. shared. state. znode. health.Register health.SetTrafficPolicy health.DeleteTrafficPolicy health.SetDrain health.DeleteDrain " +
-			// These create new objects.
+			// These commands only create new objects.
 			"acl.Bootstrap acl.Install acl.Login prepared.Create " +
 			// Only the leader proposes these, or they change nothing.
 			"acl.DeleteExpired acl.Replicate acl.DescribeReplication acl.SyncReplication acl.ResetReplication kv.Reap kv.Expire kv.EndDelays")

@@ -305,7 +305,7 @@ func (w *world) do(cmd any) string {
 		}
 	case *kv.Write:
 		if c.Lock != "" && !w.held(c.Lock, c.Fence) {
-			// Whether the session exists is looked at before.
+			// A write with a wrong fencing token fails before its session is checked.
 			done = false
 			break
 		}

@@ -48,29 +48,33 @@ const (
 
 	// recordVersion introduced [RecordProtocol].
 	recordVersion = 9
-	// SharedVersion introduced shared nodes.
+	// SharedVersion introduced shared nodes, which are catalog nodes that several servers maintain
+	// together.
 	SharedVersion = 9
-	// ClaimsVersion introduced claims, which record the catalog name and settings of each Service
-	// that a Kubernetes bridge has found.
+	// ClaimsVersion introduced [bridge.Claim] rows, which record the catalog name and settings of
+	// each Service that a Kubernetes bridge has found.
 	ClaimsVersion = 9
 	// percentVersion introduced traffic policy rules with percentages.
 	percentVersion = 9
-	// SpillVersion introduced servers that keep the upload of a restore on disk.
+	// SpillVersion introduced servers that keep the uploaded snapshot of a restore in a temporary
+	// file instead of in memory.
 	SpillVersion = 9
 
-	// GenerationVersion introduced generations, and restores that keep registrations.
+	// GenerationVersion introduced [mvcc.Generation], by which agents detect a loss of data, and
+	// restores that keep registrations.
 	GenerationVersion = 10
-	// SharedResetVersion introduced ResetIfMoved in registrations on shared nodes.
+	// SharedResetVersion introduced the field ResetIfMoved of [shared.Register].
 	SharedResetVersion = 10
 	// labelsVersion introduced traffic policies that publish weights in metadata and tags.
 	labelsVersion = 10
-	// tagVersion introduced servers that forward the ID of a write, and store a tag derived from it
-	// in the log entry, so that a retried write can be recognized.
+	// tagVersion introduced write IDs. Servers forward the ID of a write, and store a tag derived
+	// from it in the log entry, so that a retried write can be recognized.
 	tagVersion = 10
 
 	// expectVersion introduced ExpectStatus and ExpectBody in the checks of shared nodes.
 	expectVersion = 11
-	// LineageVersion introduced restores and recoveries that record their source, and [Restore.KeepJoining].
+	// LineageVersion introduced restores and recoveries that record which state they started from
+	// (see [mvcc.Lineage]), and [Restore.KeepJoining].
 	LineageVersion = 11
 	// drainVersion introduced drains of nodes and instances.
 	drainVersion = 11
@@ -78,7 +82,8 @@ const (
 	// forkVersion introduced recoveries that change the cluster ID.
 	forkVersion = 12
 
-	// ShortNumbersVersion introduced [Restore.ShortNumbers].
+	// ShortNumbersVersion introduced indexes of at most 14 digits after a restore; see
+	// [Restore.ShortNumbers].
 	ShortNumbersVersion = 13
 	// portsVersion introduced named ports.
 	portsVersion = 13
@@ -132,8 +137,10 @@ func (n Needs) Of(entry []byte) (int, error) {
 // IgnoresAbsentServers reports whether a log entry may be proposed while the protocol version of an
 // absent server is unknown.
 func IgnoresAbsentServers(entry []byte) bool {
-	// The alternative to short numbers are long ones, which a later restore of the same snapshot
-	// would fall below. An absent server that is too old merely stops at this entry.
+	// Allow a restore with short numbers (see [Restore.ShortNumbers]) although a server is absent.
+	// The restore would otherwise have to use long numbers, and a later restore of the same
+	// snapshot with short numbers would make indexes decrease. An absent server that is too old
+	// merely stops at this entry.
 	if needsProtocol13(entry) && entry[0] == kindRestore {
 		return true
 	}

@@ -5,7 +5,8 @@ const (
 	// the year 2219. It leaves a margin below 2^53, above which JSON clients that use doubles lose
 	// precision.
 	maxDateNumber = 1<<53 - 1<<50
-	// numberGap is the amount that [NextNumber] adds if the clock does not provide a higher number.
+	// numberGap is the amount by which [NextNumber] raises an index, revision or zxid after a
+	// restore, if the current time would not give a higher number.
 	numberGap = 1 << 32
 
 	// shortLimit is the lowest number with 15 digits.
@@ -30,9 +31,10 @@ func NextNumber(last uint64, at int64) uint64 {
 	return last + numberGap
 }
 
-// nextShortNumber is like [NextNumber], but its result has at most 14 digits if last has, and if
-// the clock is plausible. The time in steps of 10 microseconds still grows faster than the index
-// and the etcd revision, as long as a cluster averages fewer than 100,000 writes per second.
+// nextShortNumber is like [NextNumber], but counts steps of 10 microseconds since 2026. The result
+// has at most 14 digits, provided that last has no more and the clock is plausible. That count
+// still grows faster than the index and the etcd revision, as long as a cluster averages fewer than
+// 100,000 writes per second.
 func nextShortNumber(last uint64, at int64) uint64 {
 	if at <= shortEpoch || at-shortEpoch >= shortLimit/stepsPerMillisecond {
 		return NextNumber(last, at)

@@ -15,7 +15,8 @@ type replacementCounter int
 func (*replacementCounter) Changed(*znode.Table, []znode.Event) {}
 func (n *replacementCounter) Replaced(*znode.Table)             { *n++ }
 
-// A snapshot has no events, so ZooKeeper watches would miss its changes unless their connections are closed.
+// The observer must be told when a snapshot replaces the tree. A snapshot produces no events, so
+// ZooKeeper watches would miss its changes unless their connections are closed.
 func TestObserverLearnsOfAnInstalledSnapshot(t *testing.T) {
 	leader, follower, replaced := NewMachine(), NewMachine(), replacementCounter(0)
 	follower.ObserveZnodes(&replaced)

@@ -25,7 +25,8 @@ func (v *View) Overview(q *overview.Query, seesNode, seesService func(name strin
 	}), index
 }
 
-// steps implements [overview.Source.History].
+// steps passes the changes in the history to visit, for the overview of the cluster. It implements
+// [overview.Source.History].
 func (v *View) steps(visit func(overview.Step)) int64 {
 	if v.history == nil {
 		return v.At
@@ -72,7 +73,8 @@ func (h *History) Remember(removals []overview.Removal) {
 	h.removals.Remember(removals)
 }
 
-// restarts implements [overview.Source.Restarts].
+// restarts reports whether the instances of a service are in a crash loop. It implements
+// [overview.Source.Restarts].
 func (v *View) restarts(service string) bool {
 	if v.history == nil {
 		return false

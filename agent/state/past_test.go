@@ -45,8 +45,8 @@ func TestPurgedValuesAreNotReadAsEmpty(t *testing.T) {
 	}
 }
 
-// These workloads retain far more memory than their encoded size, and the history's estimate must
-// account for that.
+// The history's memory estimate must cover workloads that retain far more memory than their encoded
+// size.
 func TestHistoryChargesRetainedMemory(t *testing.T) {
 	parallel.SingleThreaded(t)
 	for name, command := range map[string]func(i int) any{

@@ -33,7 +33,8 @@ func TestLoggedCommandsRaiseMinProtocol(t *testing.T) {
 	}
 }
 
-// The two names are equal for strings.EqualFold, but have different keys in the catalog.
+// Two nodes must not get the same ID even if strings.EqualFold considers their names equal,
+// although they have different keys in the catalog.
 func TestNodesDoNotShareAnID(t *testing.T) {
 	const id, first, second = "aaaaaaaa-1111-2222-3333-444444444444", "ΚΟΜΒΟΣ", "κομβος"
 	register := func(l *logged) {

@@ -38,8 +38,9 @@ type query[Q, R any] struct {
 	// the index at which the response last really changed, so that a blocking query does not return
 	// needlessly.
 	lastChange func(*View) uint64
-	// same serves the same purpose as lastChange, for queries that cannot tell when their response
-	// last changed. It reports whether two responses are equal.
+	// same reports whether two responses are equal, so that a blocking query does not return
+	// needlessly. It replaces lastChange for queries that cannot tell when their response last
+	// changed.
 	same func(a, b R) bool
 }
 

@@ -13,13 +13,16 @@ import (
 
 // recentResults holds the results of the latest log entries that carry a write tag ([attempt.Tag]).
 // If a write is retried after a change of leader, the new leader can return the original result
-// instead of executing the write twice. The results are not part of the replicated state.
+// instead of executing the write twice. The results are not part of the replicated state. Every
+// server keeps them, because any server may become the leader.
 type recentResults struct {
 	mu      sync.Mutex
 	results []recentResult // oldest first; lookups are too rare to justify a map
 	bytes   int
-	// results is known to be complete for the entries whose index is above gapIndex, and for the
-	// entries that were applied after gapTime.
+	// gapIndex and gapTime mark the last gap in the recorded results. Gaps arise when the server
+	// loads a snapshot, repairs its state or evicts old results, and for entries from before
+	// protocol version 10. The results are complete for the entries whose index is above gapIndex,
+	// and for those that were applied after gapTime.
 	gapIndex uint64
 	gapTime  time.Time
 	// latest is the index of the last applied entry.
@@ -91,11 +94,12 @@ func (m *Machine) Position() uint64 {
 
 // Recall looks up the result of an earlier attempt of a retried write. It returns nil if no earlier
 // attempt has been applied. If this server cannot tell, the result has an error with code
-// [mvcc.Timeout].
+// [mvcc.Timeout]. That includes a result that was too large to keep.
 //
 // To decide whether its records reach back far enough, Recall uses the attempt's log index if it
 // has one, and otherwise its start time. The start time is less reliable: it is too late if the
-// sender was paused and its clocks did not notice.
+// sender was paused and its clocks did not notice. It is needed for a write from another
+// datacenter, which has no usable index.
 func (m *Machine) Recall(a *attempt.Attempt) *Result {
 	r := &m.recent
 	r.mu.Lock()

@@ -78,8 +78,9 @@ func (tx *Txn) fork(b basis, now time.Time) {
 	tx.Facts().Set(factRecovered, &Fact{Name: factRecovered, Value: []byte{1}})
 }
 
-// justForked reports whether the state comes from a recovery whose first [Restore] has not been
-// applied yet. Its indexes are then still those of the predecessor cluster.
+// justForked reports whether the state comes from a recovery, and the first leader has not
+// committed its [Restore] command yet. The state's indexes are then still those of the cluster from
+// which it was recovered.
 func (b basis) justForked() bool { return b.Predecessor != "" && b.Recovery <= b.Forked }
 
 // Predecessor returns the ID of the cluster from whose data this one was recovered, in hexadecimal digits, or "".

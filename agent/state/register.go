@@ -106,8 +106,8 @@ func (tx *Txn) separateNodeIDs() {
 			tx.Catalog().IndexNodeID(n)
 			continue
 		}
-		// The index by ID may point to either node, so clear the ID on both before giving it back
-		// to its owner.
+		// Clear the ID on both nodes, and then give it back to the node that keeps it. The
+		// catalog's index by ID may point to either node, and this corrects it.
 		for _, shared := range []catalog.Node{*owner, *n} {
 			shared.ID = ""
 			tx.Catalog().SetNode(shared)

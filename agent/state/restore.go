@@ -55,8 +55,9 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 		}
 	}
 	b := v.basis()
-	// Zxids always get long numbers. No Lua client reads them, and an imported zxid can already be
-	// higher than any short number.
+	// Choose how the index and the etcd revision continue. ZooKeeper zxids always get long numbers,
+	// because no Lua client reads them, and an imported zxid can already be higher than any short
+	// number.
 	next := NextNumber
 	if c.ShortNumbers && v.HasShortNumbers() && source.HasShortNumbers() {
 		next = nextShortNumber
@@ -102,7 +103,8 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 
 // isNewerThan reports whether every registration in v is certain to be at least as new as its
 // version in snapshot. That is not certain if v itself comes from an earlier restore or recovery.
-// Keeping v's registrations could then undo a write that the snapshot contains.
+// Keeping v's registrations could then undo a write that the snapshot contains. If it is not
+// certain, a restore that keeps registrations records an empty range in its lineage.
 func (v *View) isNewerThan(snapshot *View) bool {
 	return v.restored == 0 || (snapshot.Cluster() == v.Cluster() && snapshot.Index >= v.restored)
 }
@@ -135,7 +137,7 @@ func (v *View) readUpload() (*View, error) {
 
 // WriteUpload writes v in the format that the parts of a [Restore] carry.
 func WriteUpload(w io.Writer, v *View) error {
-	zip, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // the level is valid
+	zip, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // cannot fail, because the level is valid
 	if err := WriteSnapshot(zip, v); err != nil {
 		return err
 	}

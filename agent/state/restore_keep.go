@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/health/shared"
 )
 
-// outputRestored is the output of the checks that a restore makes critical.
+// outputRestored is the output of the checks that a restore makes critical, because their instance
+// was deregistered after the snapshot was taken.
 const outputRestored = "Restored from a snapshot after the instance was deregistered; critical until the next result"
 
 // KeptRegistrations counts the instances that differ from the snapshot after a restore with
@@ -22,7 +23,8 @@ type KeptRegistrations struct {
 }
 
 // Keeping previews a restore with [Restore.KeepRegistrations]. It returns the snapshot v, merged
-// with the registrations that the restore would keep from the state current.
+// with the registrations that the restore would keep from the state current. The leader uses the
+// preview to check that the result fits in memory, and to report what was kept.
 func (v *View) Keeping(current *View) (*View, KeptRegistrations) {
 	tx := v.begin(newRowEncoder(), max(v.Index, current.Index)+1, current.At)
 	kept := tx.keepRegistrations(current, v.Cluster(), true)
@@ -76,10 +78,10 @@ func (k *registrationKeeper) descendsFrom(index uint64) bool {
 	return (k.ofPredecessor && index <= b.Forked) || (k.sameCluster && (index <= b.Survived || index >= b.Recovery))
 }
 
-// supersedes reports whether a row that exists only in the snapshot should be dropped, given its
-// node and the index at which it was created. It should if the node's agent has synced with the
-// current state, or if the current state has seen the row's creation. The result is always false
-// for a shared node.
+// supersedes reports whether a restore that keeps registrations should drop a row that only the
+// snapshot has, given the row's node and the index of its creation. It should if the row was
+// removed on purpose. That is the case if the node's agent has synced with the current state, or if
+// the current state has seen the row's creation. The result is always false for a shared node.
 func (k *registrationKeeper) supersedes(node string, created uint64) bool {
 	return !k.current.Shared.Has(node) && (k.current.syncedAt(node) > 0 || k.descendsFrom(created))
 }
@@ -217,7 +219,8 @@ func (k *registrationKeeper) suspendDeregistered(node string) {
 	}
 }
 
-// failChecks makes the checks of a shared instance critical until their next result, and reports whether it has any.
+// failChecks makes the checks of an instance on a shared node critical until their next result. It
+// reports whether the instance has any checks.
 func (k *registrationKeeper) failChecks(s *catalog.Service) (found bool) {
 	for _, row := range k.Health().ChecksOf(s.Node, s.ID) {
 		if c := k.shared().Check(s.Node, row.ID); c != nil {

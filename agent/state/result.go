@@ -87,7 +87,8 @@ func Payload[T any](r Result) (*T, error) {
 	return value.(*T), nil
 }
 
-// EditPayload returns r with a change to its [Payload], if it has one.
+// EditPayload returns r after passing its typed result to edit, which may modify it. If r has no
+// [Payload], it is returned unchanged.
 func EditPayload[T any](r Result, edit func(*T)) Result {
 	value, err := Payload[T](r)
 	if err != nil {

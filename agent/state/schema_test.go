@@ -134,7 +134,8 @@ func TestInvalidDeclarationsPanic(t *testing.T) {
 	}
 }
 
-// A skippable command that changed rows would make older servers diverge.
+// CheckHash must be the only command that older servers may skip. If they skipped a command that
+// changes rows, they would diverge.
 func TestOnlyCheckHashMayBeSkipped(t *testing.T) {
 	for _, c := range schema.commands.all {
 		if _, check := c.new().(*CheckHash); check != (c.kind&kindMaySkip != 0) {

@@ -108,7 +108,8 @@ func TestWhatEndsASession(t *testing.T) {
 		apply(lockBy("b", "k/b"))
 		apply(&prepared.Create{Query: prepared.Query{ID: "q", Session: "a", Service: prepared.Service{Service: "web"}}})
 
-		// A server that starts from a snapshot goes on as the others do.
+		// Also load the state from a snapshot. A server that starts from it must behave like the
+		// others.
 		var b bytes.Buffer
 		if err := WriteSnapshot(&b, m.View()); err != nil {
 			t.Fatal(err)
@@ -145,7 +146,7 @@ func TestSessionsThatEndEachOther(t *testing.T) {
 		tells := health.Check{ID: "of-" + id, Type: "session", Status: health.Passing, Definition: health.Definition{SessionName: id}}
 		apply(on(node("n1", ""), nil, tells))
 	}
-	for _, link := range []string{"a of-c", "b of-a", "c of-b"} { // a ring
+	for _, link := range []string{"a of-c", "b of-a", "c of-b"} { // each session depends on another, in a cycle
 		id, check, _ := strings.Cut(link, " ")
 		apply(create(id, func(s *session.Session) { s.NodeChecks = []string{check} }))
 		apply(lockBy(id, id))

@@ -24,8 +24,8 @@ func (v *View) admitMove(c *shared.Move) error {
 	if !slices.Equal(v.Health.DrainsOf(&before), v.Health.DrainsOf(&after)) {
 		return refusal(mvcc.Conflict, "a drain names its node or the shared node, so the move would change its traffic")
 	}
-	// Check against all servers, not only the shared node's members, because the other servers may
-	// be about to become members.
+	// Look for conflicting check IDs on the nodes of all servers, not only on those of the shared
+	// node's members. The other servers may be about to become members.
 	servers, _ := v.Catalog.Instances(&catalog.Instances{Service: catalog.ServerService}, nil)
 	for _, s := range servers {
 		if err := v.checkShadowed(s.Node.Name, r); err != nil {
@@ -106,8 +106,9 @@ func (tx *Txn) mergeDuplicate(s *catalog.Service, checks []shared.NewCheck) erro
 			}
 		}
 	}
-	// A failure that was reported directly to the shared node is current, so it may take the
-	// instance out of DNS. A failure that came with an earlier move may be outdated.
+	// reported tells whether a check's failure was reported directly to the shared node. Such a
+	// failure is current, so it may take the instance out of DNS. A failure that came along when
+	// the instance was moved from a server's own node may be outdated.
 	reported := func(row *health.Check) bool {
 		c := tx.shared().Check(s.Node, row.ID)
 		return isCritical(row) && row.ModifyIndex > s.CreateIndex && (c == nil || c.HasResult)

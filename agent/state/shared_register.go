@@ -186,8 +186,8 @@ func (tx *Txn) setSharedService(old, s *catalog.Service) {
 	}
 }
 
-// setSharedRow writes a check of a shared node to the health table. The check's instance must
-// exist.
+// setSharedRow writes a check of a shared node, which is a node that several servers maintain
+// together, to the health table. The check's instance must exist.
 func (tx *Txn) setSharedRow(row health.Check) { _ = tx.registerCheck(row) }
 
 // defineSharedCheck writes a check and its definition. An existing check keeps its status and output.

@@ -31,7 +31,8 @@ const (
 //
 // Such a query ends after any change in the prefix's parent directory. A query that arrives with an
 // index older than abandonedIndexAge ends after a change to any key, because the client's prefixes
-// need not have the same parent.
+// need not have the same parent. If the parent directory has too many keys to scan, a change to any
+// key ends the query too.
 func (v *View) EndsEarly(q any, index uint64, arriving bool, w *mvcc.Watch) (pause time.Duration, ends bool) {
 	list, ok := q.(*kv.List)
 	if !ok {

@@ -15,7 +15,8 @@ type failureTimes map[checkKey]int64
 
 type checkKey struct{ node, id string }
 
-// withoutStops updates f with the status changes in s, and must be called for every step in order.
+// withoutStops records in f when the checks in the step s became critical. It must be called for
+// every step of the history, in order.
 //
 // It returns s without the removals of checks that became critical at most stopPeriod earlier. An
 // application that stops gracefully closes its port before it deregisters, so such a short failure

@@ -100,8 +100,8 @@ func optionalResult(there bool, r health.TxnResult) []health.TxnResult {
 	return []health.TxnResult{r}
 }
 
-// casMatches reports whether a compare-and-swap may proceed. If the row exists (there is true), its
-// ModifyIndex must equal wanted. Otherwise wanted must be zero.
+// casMatches reports whether a compare-and-swap may proceed. If the row exists, which the parameter
+// "there" says, its ModifyIndex must equal wanted. Otherwise wanted must be zero.
 func casMatches(there bool, modified, wanted uint64) bool {
 	if !there {
 		return wanted == 0

@@ -51,7 +51,7 @@ func randomTransaction(r *rand.Rand) *health.Transaction {
 	return t
 }
 
-// Short ways to write operations.
+// The following helpers build transaction operations.
 
 func onKey(verb kv.Verb, key string) health.TxnOp {
 	return health.TxnOp{KV: &kv.TxnOp{Verb: verb, Key: key, Value: []byte("new")}}
@@ -121,7 +121,7 @@ func TestVerbsOfTransactions(t *testing.T) {
 	for _, c := range []struct {
 		what  string
 		op    health.TxnOp
-		shows string // one result
+		shows string // a result that the response must contain
 		fails string
 	}{
 		{what: "set", op: onKey(kv.VerbSet, "a/new"), shows: "a/new=@9-9"},

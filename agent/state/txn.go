@@ -14,12 +14,13 @@ type Txn struct {
 	base  *View
 	index uint64
 	at    int64
-	// origin identifies the source of the log entry. Commands that share a transaction must not use
-	// it.
+	// origin identifies the source of the log entry. Commands that can share a transaction with
+	// other log entries must not read it.
 	origin  mvcc.Origin
 	journal mvcc.Journal
 	memory  footprint
-	// discarded rolls the transaction back even though its result is not a refusal.
+	// discarded makes the machine roll the transaction back, even though the command's result is
+	// not an error.
 	discarded bool
 
 	opened []openTable

@@ -52,7 +52,8 @@ type View struct {
 	past    bool     // set by [View.Past]; the view may have purged values
 	history *History // the machine's history; nil if the view has no machine
 	derived *derived // the machine's cache; nil if the view has no machine
-	// partlyRetained is set if a table that the history omits may have rows.
+	// partlyRetained is set if the view may have rows in a table that the history omits, such as
+	// the etcd store.
 	partlyRetained bool
 }
 

@@ -18,7 +18,9 @@ import (
 )
 
 // Why is the query for the state of a service's instances, and for the recent changes that led to
-// that state. The service name is case-insensitive. The result is a *[Reasons].
+// that state. The service name is case-insensitive. The result is a *[Reasons]. The result must
+// contain no data of another service, even if that service once used the same instance ID, because
+// ACLs filter the result only by service and node.
 //
 // The changes come from the responding server's history. Results from two servers can therefore
 // differ, but only in how far back they reach.
@@ -62,7 +64,8 @@ type Reason struct {
 	// has at most [MaxWhyChanges] elements, and Cut is set if the history has more.
 	Changes []InstanceChange `codec:"Changes"`
 	Cut     bool             `codec:"Cut"`
-	// These fields are as in [health.Entry].
+	// These fields describe how traffic is distributed to the instance. They have the same meaning
+	// as the fields of the same names in [health.Entry].
 	Reweighted         bool `codec:"Reweighted,omitempty"`
 	FailOpen           bool `codec:"FailOpen,omitempty"`
 	MaxOverloadPercent int  `codec:"MaxOverloadPercent,omitempty"`
@@ -178,15 +181,15 @@ type rowKey struct{ node, id string }
 type tracer struct {
 	view       *View
 	name       string
-	numCurrent int // how many reasons, at the start, are current instances
+	numCurrent int // the first numCurrent elements of reasons are instances that still exist
 	reasons    []Reason
-	absent     []bool           // per reason: did not exist yet at this point of the walk
+	absent     []bool           // for each of reasons, whether the instance did not exist yet at this record
 	byKey      map[rowKey]int   // position in reasons of each instance
 	onNode     map[string][]int // positions in reasons of each node's instances
 	checks     map[rowKey][]*CheckReason
 	truncated  bool // more than MaxWhyGone instances were removed
-	// added and removed hold the positions in reasons of the instances that the current history
-	// record registered and removed.
+	// added and removed list the instances that the current history record registered and removed,
+	// as positions in the field reasons.
 	added, removed []int
 }
 
@@ -287,8 +290,8 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 		return
 	}
 	if !ok {
-		// The instance is not traced yet, so it no longer belongs to the service, and this change
-		// removed it.
+		// The history is walked backwards, and no later record has mentioned this instance. It
+		// therefore no longer belongs to the service, and this change removed it.
 		t.truncated = t.truncated || len(t.reasons)-t.numCurrent >= MaxWhyGone
 		if t.truncated {
 			return
@@ -309,8 +312,8 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 		t.removed = append(t.removed, i)
 		t.note(i, InstanceChange{Step: at, Kind: ChangeRemoved})
 	case !is:
-		// Another service took over the ID. Omit the new fields, because the caller may not be
-		// allowed to read that service.
+		// Another service has taken over the instance's ID. Omit the new values of the fields,
+		// because the caller may not be allowed to read that service.
 		t.removed = append(t.removed, i)
 		t.note(i, InstanceChange{Step: at, Kind: ChangeRenamed})
 	case now.CreateIndex == at.Index: // possibly replacing an instance with the same ID
@@ -336,8 +339,9 @@ func (t *tracer) joined(i int, at Step, kind string, now *catalog.Service) {
 	t.noteFields(i, at, kind, &blank, now)
 }
 
-// wrote sets r.Registered and r.Written if the write at is the one that they refer to. joined is
-// true if the write made the instance part of the service, which counts as its registration.
+// wrote sets r.Registered and r.Written to the write in the parameter "at", if that write is the
+// instance's registration or its last change, respectively. joined is true if the write made the
+// instance part of the service, which counts as its registration.
 func (r *Reason) wrote(at Step, joined bool) {
 	if r.Registered == nil && (joined || at.Index == r.Service.CreateIndex) {
 		r.Registered = &at

@@ -248,7 +248,7 @@ func TestWhyIsBounded(t *testing.T) {
 	if len(r.Instances) != 1 || len(r.Instances[0].Changes) != MaxWhyChanges || !r.Instances[0].Cut {
 		t.Errorf("an instance of %d changes is told with %d, cut: %v", MaxWhyChanges+2, len(r.Instances[0].Changes), r.Instances[0].Cut)
 	}
-	// What is not listed still counts.
+	// The registration must be reported even though the list of changes was truncated before it.
 	if got := stepped(r.Instances[0].Registered); got != "11" {
 		t.Errorf("registered at %s, want 11", got)
 	}
@@ -277,7 +277,7 @@ there n1/web-1 registered ? written ?
 	if got := p.why("web"); began < 12 || got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
-	// A view of before still answers, from what is left.
+	// A query on an old view must still work, with the part of the history that remains.
 	old, err := p.m.History().At(began)
 	if err != nil {
 		t.Fatal(err)
@@ -287,7 +287,7 @@ there n1/web-1 registered ? written ?
 	if got := told(a.Value.(*Reasons)); got != want {
 		t.Errorf("an old view: got\n%swant\n%s", got, want)
 	}
-	// A snapshot begins the history anew, on its own line of views.
+	// Loading a snapshot starts a new epoch, in which the history is empty.
 	view := p.m.View()
 	p.m.mu.Lock()
 	fresh := *view
@@ -321,8 +321,8 @@ func TestWhyIsWatched(t *testing.T) {
 		ctx, cancel := canceled()
 		defer cancel()
 		after, _ := p.m.View().Answer(&Why{Service: "web"}, nil)
-		// An ended context and a change are both at hand, so which one is seen is a
-		// matter of luck: the index is not.
+		// The watch may have fired and the context is canceled, so Wait can return either result.
+		// Compare the indexes instead.
 		_ = w.Wait(ctx, nil)
 		return after.Index > before.Index
 	}

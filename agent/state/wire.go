@@ -71,7 +71,8 @@ type rowEncoder struct {
 	enc       *codec.Encoder
 	byHand    canonical
 	body, row []byte
-	// journaled is the method value e.inPlace, which transactions use as [mvcc.Journal.Encode].
+	// journaled holds the method value e.inPlace. Transactions use it as [mvcc.Journal.Encode], to
+	// encode each changed row.
 	journaled func(dst []byte, row any) []byte
 }
 

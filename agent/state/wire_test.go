@@ -79,7 +79,7 @@ func TestOriginIsCutAndExtensible(t *testing.T) {
 	if err != nil || len(e.Origin.Node) != maxOriginField || e.Origin.Endpoint != "e" {
 		t.Errorf("origin %+v, %v", e.Origin, err)
 	}
-	// A later release adds a fifth string, which this one skips.
+	// Simulate a later release that adds a fifth string to the origin. This release must skip it.
 	later := append([]byte{}, b[:10]...)
 	later = append(later, 0, 10, 1, 'n', 0, 1, 'e', 2, 'i', 'd', 1, 'x')
 	later = append(later, b[len(b)-len(bodyOf(t, b)):]...)
@@ -184,7 +184,7 @@ func FuzzDecode(f *testing.F) {
 			}
 			return
 		}
-		// What was read must be applied without a panic, and written again.
+		// Every entry that decodes must also apply without a panic, and encode again.
 		NewMachine().Apply(&raft.Log{Index: 1, Data: b})
 		if _, err := Encode(cmd, e.At, e.Origin); err != nil {
 			t.Error(err)
