@@ -52,7 +52,8 @@ func TestAnonymousCommandsAreNotLogged(t *testing.T) {
 		skip := catalog.Registration{Node: catalog.Node{Name: "n1"}, SkipNodeUpdate: true}
 		unnamed := prepared.Query{ID: someID, Session: "x"}
 		unnamed.Service.Service = "web"
-		// Commands that their rule lets pass, and whether the client sees a success.
+		// No ACL rule rejects these commands, although the client has no token. None of them may
+		// enter the Raft log. The value says whether the client sees a success.
 		succeeds := map[any]bool{
 			check(catalog.VerbDelete):            true,
 			check(catalog.VerbSet):               false,
@@ -125,7 +126,8 @@ func TestDeniedQueriesAreNotEvaluated(t *testing.T) {
 				}
 			}
 			runtime.ReadMemStats(&after)
-			// Evaluating the query would allocate at least one pointer per key.
+			// The query must be rejected before it is evaluated. An evaluation would allocate at
+			// least one pointer per key.
 			if bytes := (after.TotalAlloc - before.TotalAlloc) / runs; bytes >= 8*keys {
 				t.Errorf("%T %+v allocated %d bytes", c.q, c.o, bytes)
 			}
@@ -255,8 +257,9 @@ func TestWriteAtLeaderThatIsDeposed(t *testing.T) {
 	}
 }
 
-// The clock is read once to encode a command and once to propose it, so it can depose the
-// leader either before or after the leadership check.
+// The store reads the clock once to encode a command, and once to propose it. The test deposes the
+// leader from within the clock function, and so can do it either before or after the leadership
+// check.
 func TestOwnCommandIsNotRetried(t *testing.T) {
 	for _, deposeAt := range []int{1, 2} {
 		synctest.Test(t, func(t *testing.T) {

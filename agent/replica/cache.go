@@ -24,7 +24,8 @@ func (a cachedAnswer) isCurrent(v *state.View, index uint64) bool {
 // Deprecated: Use [state.ServerCacheable].
 func Cacheable(q any) bool { return state.ServerCacheable(q) }
 
-// answer is [state.View.Answer] with a cache.
+// answer evaluates a query like [state.View.Answer], but reuses a cached result if that is still
+// current.
 func (s *Store) answer(v *state.View, q any, w *mvcc.Watch) (state.Answer, error) {
 	if e, ok := q.(*prepared.Execute); ok {
 		q = v.Prepared.Generalize(*e)

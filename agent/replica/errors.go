@@ -36,8 +36,8 @@ func ReadError(err error) error {
 }
 
 // Because returns the error for a request that has run out of time, given the error of its last
-// attempt. If that error has a code for clients, it is returned. Otherwise the result is "No
-// cluster leader".
+// attempt. If that error is an [mvcc.Error], whose code clients understand, it is returned.
+// Otherwise the result is "No cluster leader".
 func Because(err error) error {
 	var known *mvcc.Error
 	if errors.As(err, &known) {

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
-// Neither the server nor the agent that forwarded a write may repeat it once it can be in a log.
+// Once a write may be in a Raft log, neither the server nor the agent that forwarded the write may
+// send it again as a new write.
 func TestOnlyWritesWithoutEffectAreRepeated(t *testing.T) {
 	fault := &consensus.Fault{Call: "appending", Path: "raft", Err: syscall.EIO}
 	stopped := fmt.Errorf("%w: %w", consensus.ErrStopped, consensus.ErrUncertain)

@@ -17,7 +17,8 @@ type aclFilter struct {
 	visibility string
 }
 
-// function returns f.apply, or nil if f is nil.
+// function returns the filter as a function, or nil if f is nil, which means that the caller may
+// read the whole result.
 func (f *aclFilter) function() filter {
 	if f == nil {
 		return nil

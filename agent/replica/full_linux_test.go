@@ -58,7 +58,7 @@ func TestWritesOnFullDisk(t *testing.T) {
 		if _, err := io.Copy(filler, zeros{}); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatalf("filling the disk: %v", err)
 		}
-		time.Sleep(2 * time.Second) // of the bubble's time
+		time.Sleep(2 * time.Second) // in virtual time
 		_, err = apply(t.Context(), b, &kv.Set{Key: "refused"})
 		if mvcc.CodeOf(err) != mvcc.DiskFull || !strings.Contains(err.Error(), dir+" has 0.0 MiB free, and a reserve of 8.0 MiB") {
 			t.Errorf("a write: %v", err)

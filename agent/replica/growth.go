@@ -32,8 +32,8 @@ type growthGuard struct {
 	own     memory.Limit
 	// lowest is the limit of the server with the least memory.
 	lowest memory.Limit
-	// oversized is set if the data already exceeded its size limit when this server first compared
-	// the two, and has stayed above the limit since. A higher limit applies while it is set.
+	// oversized is set if the data was already above its size limit when this server first checked,
+	// and has stayed above the limit since. While it is set, the server applies a higher limit.
 	oversized bool
 	heap      int64 // size of the live heap in bytes
 	collected time.Time
@@ -45,8 +45,8 @@ type headroom struct {
 	// application is the number of bytes that data of any kind may add. discovery is the number
 	// that registrations, sessions and tokens may add, for which additional memory is reserved.
 	application, discovery int64
-	// ceiling is the data size at which application reaches zero. limit is the memory limit that
-	// restricts growth.
+	// ceiling is the data size at which writes of KV, etcd and ZooKeeper data are refused. limit is
+	// the memory limit from which that size is derived.
 	ceiling int64
 	limit   memory.Limit
 	// heap is the size of the live heap if the heap is too large for further growth, and otherwise
@@ -59,7 +59,7 @@ func (r headroom) lacks(g state.Growth) bool {
 	return (g == state.ApplicationGrowth && r.application <= 0) || (g == state.DiscoveryGrowth && r.discovery <= 0)
 }
 
-// headroom returns how much v may grow.
+// headroom returns how many bytes of data may still be added to the state v.
 func (s *Store) headroom(v *state.View) headroom {
 	g := &s.growth
 	g.mu.Lock()
@@ -72,8 +72,8 @@ func (s *Store) headroom(v *state.View) headroom {
 	if g.oversized {
 		r.ceiling = g.lowest.Oversized()
 	}
-	// Count application data only up to the ceiling, so that an excess of it does not use up the
-	// space that is reserved for discovery data.
+	// Count the KV, etcd and ZooKeeper data only up to its size limit. An excess of that data must
+	// not use up the space that is reserved for registrations, sessions and tokens.
 	application := min(v.Bytes()-v.DiscoveryBytes(), r.ceiling)
 	r.application, r.discovery = r.ceiling-v.Bytes(), r.ceiling+g.lowest.Discovery()-application-v.DiscoveryBytes()
 	if excess := g.heap - g.own.Heap(); excess > 0 {
@@ -90,8 +90,8 @@ func (s *Store) measureMemory(v *state.View, first bool) {
 	g.checked, g.epoch = time.Now(), v.Line()
 	g.own, g.lowest = s.Memory()
 	if first || g.lowest.Bytes < previous.Bytes {
-		// Data can be well above the ceiling only if it was written before ceilings existed, or if
-		// the servers were given less memory since.
+		// The data can be well above its size limit only if it was written by a release without
+		// such limits, or if the servers were given less memory since.
 		above := func(bytes, ceiling int64) bool { return bytes > ceiling/100*oversizedPercent }
 		g.oversized = !strings.HasPrefix(g.lowest.Source, memory.Configured) &&
 			(above(v.Bytes()-v.DiscoveryBytes(), g.lowest.Data()) || above(v.Bytes(), g.lowest.Data()+g.lowest.Discovery()))
@@ -206,7 +206,8 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 		}
 	}
 	// A ZooKeeper log entry holds the requests of many clients, so it cannot be refused as a whole.
-	// With a quota of one byte, the state machine refuses just those requests that add data.
+	// Instead, set the entry's quota to one byte. The state machine then refuses just those
+	// requests that add data.
 	if zookeeper && s.Full() != nil {
 		r.cmd, changed = &znode.Write{Batches: write.Batches, Quota: 1}, true
 	}
@@ -235,8 +236,9 @@ func (s *Store) reapAll(ctx context.Context) (struct{}, error) {
 func (s *Store) CheckRestore(restored *state.View, extra int64) error {
 	own, lowest := s.Memory()
 	if own.Bytes == lowest.Bytes && own.Source != memory.Configured && extra == 0 {
-		// This server has the lowest limit, and has just loaded the restored state within that
-		// limit. That is better evidence than the estimate below.
+		// This server has the lowest memory limit of all servers, and has just loaded the snapshot
+		// within that limit. That proves that the snapshot fits, so the estimate below is not
+		// needed.
 		return nil
 	}
 	current := s.Machine.View().Bytes()

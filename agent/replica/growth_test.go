@@ -188,7 +188,8 @@ func TestOutdatedReadersGiveWayBeforeWrites(t *testing.T) {
 	const mib = 1 << 20
 	limit := memory.Limit{Bytes: 512 * mib, Source: memory.Configured}
 	for name, c := range map[string]struct {
-		// outlasted holds the MiB that were replaced after each reader's start and before the next one's.
+		// outlasted has one element for each reader. It is the amount of data, in MiB, that was
+		// replaced after that reader's start and before the next reader's.
 		outlasted []int64
 		excess    int64 // MiB above the heap limit
 		collected bool  // whether a collection was just forced

@@ -13,8 +13,9 @@ import (
 
 // lagMonitor tracks how far this server's state lags behind the committed log.
 type lagMonitor struct {
-	// started is the base for current, which is an offset in nanoseconds. This server has applied
-	// every entry that was committed before the time started + current.
+	// started and current together record how recent this server's state is known to be. current is
+	// an offset from started, in nanoseconds. This server has applied every entry that was
+	// committed before the time started + current.
 	started time.Time
 	current atomic.Int64
 	// overdue is set while this server is the leader, but takes longer than lagInterval to apply

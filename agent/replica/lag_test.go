@@ -30,7 +30,7 @@ func withLagPair(t *testing.T, test func(*testing.T, *lagPair)) {
 	synctest.Test(t, func(t *testing.T) {
 		dropMetrics(t)
 		p := &lagPair{net: memnet.New(1, 0)}
-		t.Cleanup(func() { time.Sleep(time.Hour) }) // until what was under way has ended
+		t.Cleanup(func() { time.Sleep(time.Hour) }) // let pending dials and requests end
 		open := func(id string, delay *atomic.Int64) *Store {
 			machine := state.NewMachine()
 			node, err := consensus.Open(consensus.Config{ID: id, FSM: machine, Stream: p.net.Peer(id), Multiplier: 1, Faults: consensus.Faults{

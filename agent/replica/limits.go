@@ -16,9 +16,9 @@ const (
 	// larger.
 	maxSteps     = 16
 	maxStepBytes = 64 << 10
-	// For a large result, maxSteps and maxStepBytes are multiplied by the number of entries divided
-	// by stepEntries, but by at most maxStepFactor. The readers of a large result are slower, and
-	// sending the whole result again costs more.
+	// maxSteps and maxStepBytes grow with the size of a result: they are multiplied by its number
+	// of entries divided by stepEntries, but by at most maxStepFactor. The readers of a large
+	// result are slower, and sending the whole result again costs more.
 	stepEntries   = 1000
 	maxStepFactor = 8
 	// maxWholeBytes bounds the cache of complete encoded results, which new subscribers need.
@@ -31,9 +31,10 @@ const (
 	followerBytes   = 256
 	goroutineBytes  = 4 << 10
 	topicEntryBytes = 128
-	// reauthorizeInterval is the time after which a subscription's next request causes all of its
-	// queries to be authorized again. That detects a caller's revoked token in the one case that
-	// nothing else reports: a prepared query that runs with another token.
+	// reauthorizeInterval is how often all queries of a subscription are authorized again, which
+	// happens at the subscription's next request. Most changes of permissions are noticed at once.
+	// The exception is a prepared query that runs with its own stored token, where nothing else
+	// reports that the caller's token was revoked.
 	reauthorizeInterval = time.Minute
 	// retryPause is the delay between attempts to find a leader.
 	retryPause = 50 * time.Millisecond

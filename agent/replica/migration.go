@@ -13,8 +13,8 @@ import (
 )
 
 // stepMigration appends a step of a migration from Consul to the log. Before the first step, it
-// raises this cluster's index above Consul's. In that order, a migration can never have begun
-// without the raised index.
+// raises this cluster's index above Consul's. The index is raised first, so that a failure in
+// between cannot leave a migration that has begun with the low index.
 func (s *Store) stepMigration(ctx context.Context, c *migration.Step, origin mvcc.Origin) (state.Result, error) {
 	if c.Action == migration.Begin {
 		// Ignore the caller's cancellation. raiseIndex may pause all writes, and they must stay

@@ -50,7 +50,7 @@ func newPair(t *testing.T, leader Leader, multiplier int) (first, follower *Stor
 				t.Error(err)
 			}
 		}
-		time.Sleep(2 * time.Minute) // of the test's own time: until what was under way has ended
+		time.Sleep(2 * time.Minute) // in virtual time; lets pending dials and requests end
 		synctest.Wait()
 	}
 }

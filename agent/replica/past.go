@@ -30,7 +30,8 @@ func (s *Store) readPast(ctx context.Context, o mvcc.ReadOptions, q any) (any, m
 	if err != nil {
 		return nil, meta, err
 	}
-	// A random epoch keeps caches from mistaking this past result for the current one.
+	// Caches identify a result by its index and its epoch (Line). A random epoch keeps them from
+	// mistaking this past result for the current one.
 	meta.Index, meta.Line, meta.Filtered = index, rand.Uint64(), removed
 	meta.Generation, meta.Lineage = s.Machine.Describe(view)
 	return value, meta, nil

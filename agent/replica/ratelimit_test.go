@@ -49,7 +49,7 @@ func TestRequestLimits(t *testing.T) {
 		if n := strings.Count(log.String(), "limit=write_rate mode=permissive"); n != 1 {
 			t.Errorf("the log has it %d times:\n%s", n, &log)
 		}
-		time.Sleep(time.Minute) // of the test's own time
+		time.Sleep(time.Minute) // in virtual time
 		set(Enforcing)
 		expect("reads", false, 3, mvcc.RetryElsewhere, textElsewhere)
 		expect("writes at the leader", true, 1, mvcc.RetryLater, textLater)
@@ -64,14 +64,15 @@ func TestRequestLimits(t *testing.T) {
 		expect("less than one write a second", true, 1, mvcc.RetryLater, textLater)
 		depose(t, l)
 		l.SetLimits(Enforcing, -1, 0)
-		_ = l.admit(callers.Request{}, true) // which may have been saved up
+		_ = l.admit(callers.Request{}, true) // use up the allowance that may have accumulated
 		if err := l.admit(callers.Request{}, true); err == nil || err.Error() != textElsewhere {
 			t.Errorf("writes at another server: %v", err)
 		}
 	})
 }
 
-// No time passes between the calls, as on a system with a coarse clock.
+// A rate limit must apply at once when it replaces "no limit", even if no time passes between the
+// calls, as on a system with a coarse clock.
 func TestLimitAppliesAfterNoLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLeader(t)

@@ -35,9 +35,9 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if mvcc.CodeOf(err) == mvcc.Denied {
 		meta.Generation, meta.Lineage = s.Machine.Describe(s.Machine.View())
 		_, meta.KnownLeader = s.Node.Leader()
-		// This server has seen the token's deletion. Omit the generation, because client agents of
-		// every release treat a denial without one as a revocation, and not as a possible loss of
-		// data.
+		// This server has seen the token's deletion, so the denial is certainly a revocation. Omit
+		// the generation, which identifies the servers' last loss of data. Client agents of every
+		// release treat a denial without a generation as a revocation.
 		if s.Machine.TokenDeleted(o.Token) {
 			meta.Generation, meta.Lineage = mvcc.Generation{}, mvcc.Lineage{}
 		}
@@ -114,8 +114,8 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		if err != nil {
 			return nil, meta, err
 		}
-		// A snapshot restore, which changes the epoch, always counts as a change. The indexes
-		// before and after it cannot be compared.
+		// Decide whether the result has changed. A snapshot restore, which changes the epoch,
+		// always counts as a change, because the indexes before and after it cannot be compared.
 		news := (view.News(allowed, a, o.Index, missing) && !state.Unchanged(allowed, known, a.Value)) || (woken && view.Line() != epoch)
 		if expired || news {
 			value, meta := s.respond(view, a, filter, meta)
@@ -128,9 +128,10 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 			}
 		}
 		missing, epoch = a.Missing, view.Line()
-		// Remember the result, to detect a later change that leaves it equal. Skip a result that is
-		// older than the caller's index, because the caller has a different one. Also skip a result
-		// that cannot be compared, so that it does not stay in memory during the wait.
+		// Remember the result, so that a later write that leaves it equal does not end the query.
+		// Do not remember a result that is older than the caller's index, because the caller has
+		// seen a different one. Do not remember a result of a type that cannot be compared either,
+		// because it would only occupy memory during the wait.
 		if a.Changed >= o.Index && state.Unchanged(allowed, a.Value, a.Value) {
 			known = a.Value
 		}
@@ -161,8 +162,8 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 			return nil, meta, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 		}
 		if expired || (o.MaxStale > 0 && s.Lag() > o.MaxStale) {
-			// The wait has timed out, or this server lags by more than the caller accepts. Get a
-			// view through View, so that the result satisfies the consistency mode.
+			// The wait has timed out, or this server lags by more than the caller accepts. Call
+			// Store.View again, so that the result satisfies the consistency mode.
 			if view, meta, err = s.View(ctx, o); err != nil {
 				return nil, meta, err
 			}

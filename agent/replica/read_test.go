@@ -16,7 +16,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The leader lease depends on clocks, so it suffices only for the default mode.
+// A consistent read must contact a quorum even while the leader's lease is valid. The lease depends
+// on clocks, so it suffices only for the default mode.
 func TestConsistentReadNeedsAQuorumDuringTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first, second, stop := newPair(t, nil, 1)
@@ -65,7 +66,8 @@ func (m slowMachine) ApplyBatch(entries []*raft.Log) []any {
 	return m.Machine.ApplyBatch(entries)
 }
 
-// A follower can serve a committed write before the leader has applied it.
+// A read on the leader must wait until the leader has applied all committed writes, because a
+// follower may already have served one of them.
 func TestLeaderReadWaitsForCommittedWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dropMetrics(t)

@@ -13,9 +13,9 @@ import (
 type Rights interface {
 	// Read authorizes a query against the view that will evaluate it. An error denies the query.
 	//
-	// If cut is not nil, the caller must apply it to the result. It returns the result without the
-	// parts that token may not read, and reports whether it removed any. It must not modify its
-	// argument, which is shared.
+	// If the function cut is not nil, the caller must apply it to the result. cut returns the
+	// result without the parts that token may not read, and reports whether it removed any. It must
+	// not modify its argument, which is shared.
 	Read(v *state.View, token string, q any) (cut func(value any) (shown any, removed bool), err error)
 	// Write authorizes a command. It returns nil if the command may enter the log, and otherwise
 	// the result for the client.
@@ -35,7 +35,8 @@ type filter = func(value any) (shown any, removed bool)
 // callers that get the same filtered result.
 type authorizer interface {
 	AuthorizeShared(v *state.View, token string, q any) (allowed any, f filter, visibility string, err error)
-	// MayWait reports whether AuthorizeShared may block.
+	// MayWait reports whether AuthorizeShared may block, because another datacenter must resolve
+	// the token.
 	MayWait(v *state.View, token string, q any) bool
 }
 

@@ -17,7 +17,8 @@ import (
 type SharedTimers interface {
 	Heartbeat(*shared.Join) bool
 	Report(*shared.Report) bool
-	// Register is called only for registrations that would not change the state.
+	// Register restarts the timers of a registration that is repeated. It is called only if the
+	// registration would not change the state.
 	Register(*shared.Register) bool
 }
 
@@ -29,9 +30,9 @@ func (s *Store) joinShared(ctx context.Context, c *shared.Join, origin mvcc.Orig
 }
 
 func (s *Store) reportShared(ctx context.Context, c *shared.Report, origin mvcc.Origin) (state.Result, error) {
-	// An overdue write, which is still in flight although its client has given up, may change the
-	// status that this report confirms. Restart the timer first, so that it does not expire during
-	// the wait for that write, and check the report again afterwards.
+	// An earlier write whose client has given up may still be in flight, and may change the check
+	// status that this report confirms. Wait for such writes, and check the report again
+	// afterwards. Restart the check's timer first, so that it does not expire during the wait.
 	if s.Node.WaitOverdue(canceledContext) != nil {
 		if !s.SharedTimers.Report(c) {
 			return s.proposeResults(ctx, c, origin)
@@ -47,8 +48,8 @@ func (s *Store) reportShared(ctx context.Context, c *shared.Report, origin mvcc.
 }
 
 func (s *Store) storeSharedResults(ctx context.Context, c *shared.Results, origin mvcc.Origin) (state.Result, error) {
-	// A server sends these results on its own behalf. Without this line, the history would
-	// attribute them to the anonymous token.
+	// A server sends these check results on its own behalf. Clear the accessor, because the history
+	// of changes would otherwise attribute them to the anonymous token.
 	origin.Accessor = ""
 	return s.proposeResults(ctx, c, origin)
 }
@@ -96,7 +97,8 @@ func (s *Store) dryRun(ctx context.Context, cmd any) (result state.Result, chang
 }
 
 // unlogged returns the result for a command that has only restarted timers, without a log entry. It
-// fails if this server is no longer the leader, for the same reason as [renew].
+// fails if this server is no longer the leader, because the new leader would not know that the
+// timers were restarted.
 func (s *Store) unlogged() (state.Result, error) {
 	if !s.Node.Leading() {
 		return state.Result{}, consensus.ErrNotLeader

@@ -20,8 +20,8 @@ import (
 // an ID, proposeRenumbered therefore removes that ID first. Meanwhile, the failed check still keeps
 // the instance out of discovery under its old ID.
 func (s *Store) proposeRenumbered(ctx context.Context, c *shared.Register, origin mvcc.Origin) (state.Result, error) {
-	// Run one renumbering at a time. Otherwise a client's concurrent retry could remove an ID after
-	// the failed check has moved to it.
+	// Let only one registration at a time change check IDs. Otherwise a client's concurrent retry
+	// could remove an ID after the failed check has moved to it.
 	select {
 	case s.renumbering <- struct{}{}:
 		defer func() { <-s.renumbering }()
@@ -30,8 +30,9 @@ func (s *Store) proposeRenumbered(ctx context.Context, c *shared.Register, origi
 	}
 	v := s.Machine.View()
 	moves := sharedPredecessors(v, c)
-	// The removals keep the registration's expiry time, but not its tag. With the tag, a repeated
-	// attempt would mistake a removal for the registration itself.
+	// The commands that remove the check IDs keep the registration's expiry time, but not the tag
+	// that identifies it in the log. With that tag, a retry of the registration would mistake a
+	// removal's result for its own.
 	untagged := *attempt.Of(ctx)
 	untagged.Tag = attempt.Tag{}
 	c.Checks = slices.Clone(c.Checks)

@@ -48,7 +48,8 @@ type Config struct {
 	Failover func(context.Context, mvcc.ReadOptions, *prepared.Query) (found *prepared.Found, filtered bool)
 	// Rights enforces ACLs. Nil allows every request.
 	Rights Rights
-	// Secondary is nil unless ACLs are enabled and this is a secondary datacenter.
+	// Secondary handles the ACL requests that belong to the primary datacenter. It is nil unless
+	// ACLs are enabled and this is a secondary datacenter.
 	Secondary Secondary
 	// Accessor returns the accessor ID of a token, or "". It is nil if ACLs are disabled.
 	Accessor func(v *state.View, token string) string
@@ -66,7 +67,7 @@ type Config struct {
 	Quotas state.Quotas
 	// Memory returns the memory limit of this server, and the lowest of all servers. Nil means no limit.
 	Memory func() (own, lowest memory.Limit)
-	// LiveHeap replaces [memory.Live] if it is not nil.
+	// LiveHeap returns the size of the live heap in bytes. If it is nil, [memory.Live] is used.
 	LiveHeap func() int64
 	// Budget limits the memory for blocking queries, and for readers that keep old views alive. It
 	// may be nil.
@@ -122,7 +123,8 @@ type Store struct {
 	// aclReady is set once the initial ACL tokens exist. After that, denied requests are not
 	// retried.
 	aclReady atomic.Bool
-	// idlePass is the time of the last migration pass that changed nothing, in Unix milliseconds.
+	// idlePass is when a migration from Consul last compared both clusters and found nothing to
+	// copy, in Unix milliseconds.
 	idlePass atomic.Int64
 	// waiting counts the blocked queries, and woken their wake-ups.
 	waiting       atomic.Int64
@@ -134,7 +136,7 @@ type Store struct {
 	renumbering chan struct{}
 }
 
-// New returns a Store over a state machine and its Raft node.
+// New returns a Store that serves requests from the state machine and the Raft node in cfg.
 func New(cfg Config) *Store {
 	if cfg.Rights == nil {
 		cfg.Rights = allowAll{}

@@ -200,7 +200,7 @@ func TestWaitingReaderIsWokenByItsOwnChangeOnly(t *testing.T) {
 		r.waits(t, "before any change")
 		set(t, b, "ab", "1")
 		set(t, b, "b", "1")
-		set(t, b, "a", "1") // the same again
+		set(t, b, "a", "1") // writing the same value must not wake the reader
 		r.waits(t, "after changes of others")
 		set(t, b, "a", "2")
 		r.is(t, "2", 0)
@@ -249,7 +249,7 @@ func TestWaitingForAnIndexOfTheFuture(t *testing.T) {
 		set(t, b, "a", "1")
 		_, meta := now(t, b, "a")
 		r := read(t.Context(), b, mvcc.ReadOptions{Index: meta.Index + 1, Wait: time.Minute}, "a")
-		set(t, b, "a", "2") // its index is the one given, so not above it
+		set(t, b, "a", "2") // this write gets the reader's index, which does not end the wait
 		r.waits(t, "after the change with the index itself")
 		set(t, b, "a", "3")
 		r.is(t, "3", 0)
@@ -319,13 +319,15 @@ func TestRestoreWakesWaitingReaders(t *testing.T) {
 		if err := state.WriteSnapshot(&again, b.Machine.View()); err != nil {
 			t.Fatal(err)
 		}
-		// What has the same index in another history may be something else.
+		// A restore must end the blocking query even if the index stays the same, because the same
+		// index can stand for other data afterwards.
 		restore(&again)
 		r.is(t, "1", 0)
 		r = read(t.Context(), b, mvcc.ReadOptions{Index: meta.Index, Wait: time.Minute}, "a")
 		restore(&after)
 		r.is(t, "2", 0)
-		// The indexes of a restored state may be lower than what a reader waits for.
+		// A restore must also end the blocking query if the restored indexes are lower than the
+		// index that the reader waits for.
 		_, meta = now(t, b, "a")
 		r = read(t.Context(), b, mvcc.ReadOptions{Index: meta.Index, Wait: time.Minute}, "a")
 		restore(&lower)
@@ -349,9 +351,10 @@ func TestWokenReaderLearnsThatTheLeaderWent(t *testing.T) {
 			}
 			r = read(t.Context(), b, mvcc.ReadOptions{Mode: mode, Index: r.meta.Index, Wait: time.Hour}, "a")
 			depose(t, b)
-			time.Sleep(time.Second) // of the test's own time: the last contact gets old
+			time.Sleep(time.Second) // in virtual time; the last contact with the leader ages
 			r.waits(t, "without a leader")
-			// What was committed before may be applied later.
+			// Apply an entry after the leader is gone, as can happen if it was committed before.
+			// That wakes the query.
 			data, err := state.Encode(&kv.Set{Key: "a", Value: []byte("3")}, 1, mvcc.Origin{})
 			if err != nil {
 				t.Fatal(err)
@@ -428,7 +431,7 @@ func TestReadsOfAFollowerThatCannotAnswer(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				follower, stop := newFollower(t, c.answer)
 				defer stop()
-				for _, mode := range []mvcc.Mode{mvcc.Default, mvcc.Consistent, mvcc.Stale} { // it has never caught up
+				for _, mode := range []mvcc.Mode{mvcc.Default, mvcc.Consistent, mvcc.Stale} { // every mode must fail, because the server has never caught up
 					r := read(t.Context(), follower, mvcc.ReadOptions{Mode: mode}, "a")
 					<-r.done
 					if mvcc.CodeOf(r.err) != c.code || !strings.HasPrefix(r.err.Error(), c.text) || r.after != testHold {
@@ -460,7 +463,7 @@ func TestReadsWithoutALeader(t *testing.T) {
 				b := newLeader(t)
 				set(t, b, "a", "1")
 				depose(t, b)
-				time.Sleep(time.Second) // of the test's own time: the last contact gets old
+				time.Sleep(time.Second) // in virtual time; the last contact with the leader ages
 				r := read(t.Context(), b, c.options, "a")
 				<-r.done
 				if mvcc.CodeOf(r.err) != c.code {

@@ -26,7 +26,8 @@ var errLeaderFound = errors.New("a leader has appeared")
 // ServeStored lets a starting server serve stale discovery reads while it has no leader. Such a
 // server cannot apply its log, because only a leader can tell it which entries are committed.
 // ServeStored therefore builds the "stored view": a scratch copy of the state with the whole log
-// applied.
+// applied. That view may contain entries that were never committed, so client agents cannot
+// subscribe to its changes.
 //
 // It drops that view when a leader appears, and returns when the server has caught up or ctx is
 // done.
@@ -110,8 +111,8 @@ func (s *Store) readStored(ctx context.Context, o *mvcc.ReadOptions, q any) (any
 	}
 	value, meta := s.answerStored(*o, q)
 	if value != nil && meta.Index <= o.Index {
-		// This is a blocking query without a newer result. Like any lagging server, this one ends
-		// the wait early, so that the caller can move to another server.
+		// This is a blocking query, and the data on disk has no newer result. Like any lagging
+		// server, this one ends the wait early, so that the caller can move to another server.
 		waiting, cancel := context.WithTimeout(ctx, min(o.Wait, rpc.MaxLag))
 		defer cancel()
 		_ = s.Node.WaitLeader(waiting)
@@ -151,8 +152,8 @@ func (s *Store) answerStored(o mvcc.ReadOptions, q any) (any, mvcc.Meta) {
 	if !findsAny(value) {
 		return nil, mvcc.Meta{}
 	}
-	// A random epoch keeps caches from mistaking this result for a committed one with the same
-	// index.
+	// Caches identify a result by its index and its epoch (Line). A random epoch keeps them from
+	// mistaking this result, which may be uncommitted, for a committed one with the same index.
 	meta.Line = rand.Uint64()
 	return value, meta
 }

@@ -24,7 +24,8 @@ type subscriber struct {
 	ended    chan struct{}
 	// status is the metadata that is sent with every reply.
 	status mvcc.Meta
-	// lagged is closed when [Store.WatchLag] next interrupts the blocking queries. It may be nil.
+	// lagged is closed when [Store.WatchLag] next finds that this server lags behind the leader. It
+	// may be nil.
 	lagged <-chan struct{}
 
 	followers  map[uint64]*follower
@@ -33,8 +34,8 @@ type subscriber struct {
 
 	wake chan struct{}
 	mu   sync.Mutex
-	// due holds the followers whose results may have changed. If allDue is set, every follower must
-	// be refreshed.
+	// due holds the subscribed queries whose results may have changed. If allDue is set, every
+	// query must be refreshed.
 	due    []*follower
 	allDue bool
 }
@@ -60,7 +61,7 @@ type grantKey struct {
 	permissions <-chan struct{} // closed when they change; see [Rights.Follow]
 }
 
-// grant is a watch on the permissions of one token. All followers of a subscriber that use this
+// grant is a watch on the permissions of one token. All queries of a subscription that use this
 // token share it.
 type grant struct {
 	grantKey
@@ -95,8 +96,9 @@ func (s *Store) Subscribe(ctx context.Context, body []byte, send func(rpc.Reply)
 	b.status.Generation, b.status.Lineage = s.Machine.Describe(s.Machine.View())
 	b.out.Send = func(body []byte, more bool) error {
 		generation, lineage := s.Machine.Describe(s.Machine.View())
-		// The agent applies one generation and lineage to a whole batch, so they must not change
-		// within a subscription. The agent subscribes again.
+		// The servers have lost data since the subscription began, so end it. The agent applies one
+		// generation and lineage to all results of a batch, so those values must not change within
+		// a subscription. The agent then subscribes again.
 		if generation != b.status.Generation || lineage.Began != b.status.Lineage.Began {
 			return errSubscriptionEnded
 		}
@@ -268,8 +270,9 @@ func (b *subscriber) execute(r *subscription.Request) {
 	}
 }
 
-// refresh sends the changes of a follower's result, if there are any. If that fails, it removes the
-// follower, and tells the client agent that the query was denied or declined.
+// refresh sends the changes of a subscribed query's result, if there are any. If that fails, it
+// removes the query from the subscription, and tells the client agent that the query was denied or
+// must be sent in an RPC of its own.
 func (b *subscriber) refresh(f *follower, token, query string, q any) {
 	err := errViewOutdated
 	for errors.Is(err, errViewOutdated) {
@@ -327,9 +330,9 @@ func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 	return nil
 }
 
-// setGrant attaches a follower to the grant with the given key, and creates that grant if
-// necessary. release is the function that ends the caller's [Rights.Follow]. setGrant takes the
-// responsibility for calling it.
+// setGrant attaches a subscribed query to the watch on its token's permissions, and creates that
+// watch if necessary. release is the function that ends the caller's [Rights.Follow]. setGrant
+// takes the responsibility for calling it.
 func (b *subscriber) setGrant(f *follower, key grantKey, release func()) {
 	g := b.grants[key]
 	if g != nil {
@@ -346,7 +349,7 @@ func (b *subscriber) setGrant(f *follower, key grantKey, release func()) {
 	f.grant = g
 }
 
-// watchGrant starts a goroutine that schedules a refresh of all the subscriber's followers when the
+// watchGrant starts a goroutine that schedules a refresh of all subscribed queries when the
 // permissions of g change.
 func (b *subscriber) watchGrant(g *grant) {
 	released, release := make(chan struct{}), g.release
@@ -384,7 +387,8 @@ func (b *subscriber) remove(f *follower) {
 	b.dropGrant(f)
 }
 
-// notify schedules a refresh of f, or of all followers if f is nil. Any goroutine may call it.
+// notify schedules a refresh of the subscribed query f, or of all subscribed queries if f is nil.
+// Any goroutine may call it.
 func (b *subscriber) notify(f *follower) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -18,9 +18,9 @@ type subscriptions struct {
 	// whole caches complete encoded results by their checksum, for agents to which no differences
 	// can be sent.
 	whole *cache.Cache[subscription.Sum, []byte]
-	// retired holds the last version of each unfiltered topic that has lost all of its followers,
-	// by query. If all agents reconnect at once, they can therefore still receive differences
-	// instead of whole results.
+	// retired holds the last unfiltered result of each query that has lost all of its subscribers.
+	// If all agents reconnect at once, they can therefore still receive differences instead of
+	// whole results.
 	retired *cache.Cache[string, *version]
 	// polled holds the last version of each result that [Store.Differences] has encoded for
 	// blocking queries outside a subscription.
@@ -58,9 +58,9 @@ type topic struct {
 	mu        sync.Mutex
 	followers map[*follower]struct{}
 	version   *version
-	watched   bool // version is current, and await is running
-	// bytes is the amount that is charged for this topic to the memory budget for clients, under
-	// group.
+	watched   bool // the field version is current, and topic.await waits for a change
+	// bytes is the memory of this shared result that is charged to the budget for clients. group is
+	// the budget's group that pays for it.
 	bytes int
 	group memory.Group
 }
@@ -68,7 +68,8 @@ type topic struct {
 // version is a topic's result at one point in time. It is immutable.
 type version struct {
 	*subscription.Result
-	// event holds the metadata that is sent with the result. Its Parts field is empty.
+	// event holds the metadata that is sent with the result, such as its index. Its Parts field,
+	// which would carry the differences, is empty.
 	event subscription.Event
 	// viewIndex is the index of the view that was read.
 	viewIndex uint64
@@ -91,7 +92,8 @@ var (
 	errViewOutdated = errors.New("a newer view is needed")
 )
 
-// join adds a follower to the topic with the given key, and creates that topic if necessary.
+// join subscribes f to the shared result with the given key, and creates that result's topic if
+// necessary.
 func (all *subscriptions) join(key topicKey, q any, f *follower) *topic {
 	all.mu.Lock()
 	t := all.topics[key]
@@ -111,7 +113,8 @@ func (all *subscriptions) join(key topicKey, q any, f *follower) *topic {
 	return t
 }
 
-// leaveTopic removes a follower from its topic, if it has one.
+// leaveTopic detaches a subscribed query from the result that it shares with other agents, if it
+// has one.
 func (s *Store) leaveTopic(f *follower) {
 	t, all := f.topic, &s.subscriptions
 	if t == nil {
@@ -136,14 +139,14 @@ func (s *Store) leaveTopic(f *follower) {
 	}
 }
 
-// currentVersion returns the current version of a topic. If the topic's result may have changed, it
-// first computes a new version from view.
+// currentVersion returns the current result of a query that subscribers share. If that result may
+// have changed, it first computes a new version from view.
 func (s *Store) currentVersion(t *topic, view *state.View, token string, f *aclFilter) (*version, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.version != nil && view.Index < t.version.viewIndex && view != s.Machine.View() {
-		// The caller was authorized against an older view, and may not be allowed to see the
-		// topic's newer result.
+		// The shared result is newer than the view against which the caller was authorized. The
+		// caller's permissions may have changed in between, so it must be authorized again.
 		return nil, errViewOutdated
 	}
 	if t.watched {
@@ -165,7 +168,8 @@ func (s *Store) currentVersion(t *topic, view *state.View, token string, f *aclF
 	return next, nil
 }
 
-// await waits for the next change of the topic's result, and then notifies the followers.
+// await waits for the next change of the topic's result, and then notifies all subscriptions that
+// watch it.
 func (t *topic) await(watch *mvcc.Watch) {
 	watch.Wait(context.Background(), nil)
 	watch.Reset()
@@ -213,9 +217,9 @@ func successor(old *version, value any, viewIndex uint64, event subscription.Eve
 	return next, nil
 }
 
-// charge charges the memory of a topic's next version to the token whose subscriber has computed
-// it, and refunds the previous charge. That way, no single token pays permanently for a topic that
-// others share.
+// charge charges the memory of a shared query result, in its new version next, to the token whose
+// subscriber has computed it, and refunds the previous charge. That way, no single token pays
+// permanently for a topic that others share.
 func (s *Store) charge(t *topic, next *version, token string) error {
 	bytes, group := goroutineBytes+len(t.key.query)+topicEntryBytes*next.Len()+stepBytes(next.steps), queryGroup(token, t.q)
 	if next.Len() == 0 {
@@ -230,8 +234,8 @@ func (s *Store) charge(t *topic, next *version, token string) error {
 	return err
 }
 
-// recentSteps drops the oldest steps until a new one can be added within the limits. entries is the
-// number of entries in the result, which raises the limits.
+// recentSteps drops the oldest differences between a query's past results, until a new one can be
+// added within the limits. entries is the number of entries in the result, which raises the limits.
 func recentSteps(steps []step, entries int) []step {
 	factor := min(max(entries/stepEntries, 1), maxStepFactor)
 	for len(steps) >= factor*maxSteps || stepBytes(steps) > factor*maxStepBytes {
