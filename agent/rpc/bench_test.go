@@ -179,7 +179,8 @@ func BenchmarkIdle(b *testing.B) {
 	before, resident := heap(), rss()
 	for i := range open {
 		r := dialRaw(b, n)
-		// The answer of the settings comes when the connection is served.
+		// Wait for the server to acknowledge the HTTP/2 settings, which shows that it serves the
+		// connection.
 		if err := r.until(func(f http2.Frame) bool { s, ok := f.(*http2.SettingsFrame); return ok && s.IsAck() }); err != nil {
 			b.Fatal(err)
 		}

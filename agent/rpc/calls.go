@@ -27,7 +27,8 @@ type ApplyRequest struct {
 
 // QueryRequest asks a server for one reply, or for a stream of replies.
 type QueryRequest struct {
-	// From, Token and Forwarded are as in [ApplyRequest].
+	// From is the caller's node ID, and Token is its ACL token. Forwarded is set if another server
+	// has forwarded the request, so that it is not forwarded again.
 	From      string
 	Token     string
 	Forwarded bool
@@ -43,7 +44,8 @@ type QueryRequest struct {
 	// server sets it. It can tell client agents by their certificates, which requires
 	// verify_incoming and verify_server_hostname.
 	Client bool
-	// Remote is as in [ApplyRequest]. It implies Client.
+	// Remote is set by the receiving server if the caller is in another datacenter. It implies
+	// Client.
 	Remote bool
 	// Have identifies the result that the caller has cached, or is zero. If that result is still
 	// current, the server may reply with [Reply.Same] instead of a body.

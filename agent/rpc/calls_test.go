@@ -73,7 +73,7 @@ func start(t testing.TB, h Handler, change func(*MuxConfig, *ServerConfig)) *nod
 	go func() { muxEnded <- n.mux.Run(muxCtx) }()
 	n.stop = sync.OnceValue(func() error { cancel(); return <-ended })
 	t.Cleanup(func() {
-		_ = n.stop() // its error is for tests that look at it
+		_ = n.stop() // tests that care about the error call stop themselves
 		cancelMux()
 		if err := <-muxEnded; err != nil {
 			t.Errorf("Run of the Mux: %v", err)
@@ -571,7 +571,7 @@ func TestStopIsGraceful(t *testing.T) {
 	if err := await(t, "the query", asked); !errors.Is(err, &mvcc.Error{Code: mvcc.ShuttingDown}) {
 		t.Errorf("the query that waited: %v", err)
 	}
-	for { // until word of the end has come
+	for { // until the client has noticed that the connection has ended
 		_, err := c.Apply(t.Context(), "a", &ApplyRequest{})
 		if !Unsent(err) {
 			t.Fatalf("a call to a server that stops: %v", err)
@@ -743,7 +743,7 @@ func FuzzDecodeRequest(f *testing.F) {
 		}
 		room := 1 << 30
 		if total > len(part)+beyond {
-			room = 0 // cut, wherever
+			room = 0 // force the body to be split
 		}
 		again, _ := r.append(nil, query, total, room)
 		s, _, n, err := decodeRequest(append(again, part...), beyond, query, "")

@@ -9,18 +9,18 @@ import (
 // once the peer turns out to belong to another cluster.
 var errOtherCluster = errors.New("this server has joined another cluster than the caller's")
 
-// claim reserves a server that has no cluster ID yet for the first cluster that opens a Raft
-// connection to it. The reservation lasts while that cluster has such a connection. Without it, the
-// leaders of two clusters that have both added the server would mix their logs on it, and depose
-// each other.
+// claim ensures that a server without a cluster ID accepts Raft connections from only one cluster
+// at a time. It reserves the server for the first cluster that connects. The reservation lasts
+// while that cluster has such a connection. Without it, the leaders of two clusters that have both
+// added the server would mix their logs on it, and depose each other.
 type claim struct {
 	mu      sync.Mutex
 	cluster [16]byte
 	conns   int
 }
 
-// acquire counts a Raft connection from cluster. It returns false if another cluster holds the
-// claim.
+// acquire counts a Raft connection from cluster. It returns false if another cluster already has a
+// Raft connection to this server.
 func (c *claim) acquire(cluster [16]byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

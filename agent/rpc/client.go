@@ -71,7 +71,8 @@ type Client struct {
 	busyUntil time.Time
 }
 
-// link is a Client's state for one server. Its fields are guarded by Client.mu.
+// link holds a Client's connection to one server, and the results of its recent dials. Its fields
+// are guarded by Client.mu.
 type link struct {
 	conn    *clientConn  // the connection for new calls, or nil
 	dialing *pendingDial // the dial in progress, or nil
@@ -324,7 +325,8 @@ func (c *Client) call(ctx context.Context, to string, head *request, size int, m
 
 // redialMarker is the error text with which the dialer refuses gRPC's attempt to reconnect. gRPC
 // includes it in the error of a call that began after the connection was closed. Its presence
-// therefore shows that the call was never sent.
+// therefore shows that the call was never sent. The client gives gRPC one established connection
+// and refuses to dial another for this reason.
 const redialMarker = "muster: this connection is spent"
 
 // translateError converts a gRPC status error into an error of this package.
@@ -404,8 +406,8 @@ func (c *Client) acquire(ctx context.Context, to string, monitored bool, limit i
 	}
 }
 
-// addCall counts a call on a connection, and starts a monitor for the connection if the call needs
-// one. The caller must hold c.mu.
+// addCall counts a call on a connection. If the call expects a prompt reply, addCall also starts
+// the goroutine that detects an unresponsive server. The caller must hold c.mu.
 func (c *Client) addCall(to string, conn *clientConn, monitored bool) {
 	conn.calls++
 	if !monitored {
@@ -620,8 +622,8 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// closeAndUnlock closes the connections of the links for which the function which returns true. The
-// caller must hold c.mu. closeAndUnlock releases it before it closes the connections.
+// closeAndUnlock closes the connections to the servers that the function which selects. The caller
+// must hold c.mu. closeAndUnlock releases that lock before it closes the connections.
 func (c *Client) closeAndUnlock(which func(*link) bool) {
 	var conns []*clientConn
 	for conn, l := range c.conns {

@@ -42,8 +42,8 @@ func (s *Server) answerPing(stream grpc.ServerStream) error {
 	return stream.SendMsg(mem.BufferSlice{mem.SliceBuffer(binary.AppendUvarint(b, index))})
 }
 
-// clockSample holds a server's reply to a ping. At the local time received, the server's clocks had
-// reached at least the value in clock.
+// clockSample holds a server's reply to a ping. The field received is the local time at which the
+// reply arrived. By then, the server's clocks had reached at least the value in the field clock.
 type clockSample struct {
 	received  time.Time
 	roundTrip time.Duration
@@ -55,7 +55,8 @@ type clockSample struct {
 }
 
 // convert translates the local time t to the server's clocks. It allows for drift, so that the
-// server's clocks reach the result no later than t.
+// server's clocks reach the result no later than t. It assumes a drift of up to 10%; see
+// driftDivisor.
 func (s *clockSample) convert(t time.Time) serverTime {
 	d := t.Sub(s.received)
 	d -= d.Abs() / driftDivisor

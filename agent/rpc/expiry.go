@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// attemptHead is the wire format of an [attempt.Attempt], which carries a write's ID and expiry.
-// The zero value is not sent.
+// attemptHead is the part of a request's header that carries a write's ID and expiry; see
+// [attempt.Attempt]. The zero value is not sent.
 type attemptHead struct {
 	expires, repeat bool
 	id              attempt.ID
@@ -106,8 +106,9 @@ func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
 func (c *Client) sendExpiring(ctx context.Context, call expiringCall, a *attempt.Attempt, lifetime time.Duration) (expiry time.Time, _ error) {
 	pinging, began := false, time.Now()
 	err := c.call(ctx, call.to, call.head, call.size, call.monitored, func(conn *clientConn) error {
-		// The allowance for clock drift grows with the sample's age. A short lifetime therefore
-		// needs a more recent sample, or the allowance would use it up.
+		// The conversion of the expiry to the server's clock subtracts an allowance for drift,
+		// which grows with the age of the clock sample. A write that expires soon therefore needs a
+		// recent sample, or the allowance would use up its time.
 		sample, err := conn.sampleClock(ctx, min(maxSampleAge, 2*time.Until(expiryOf(ctx, a, lifetime))))
 		if err == nil { // the client may have given up during a slow dial or ping
 			err = attempt.Client(ctx).Err()
@@ -157,7 +158,9 @@ func expiryOf(ctx context.Context, a *attempt.Attempt, lifetime time.Duration) t
 // is true if the write stays in this datacenter, because log indexes are meaningful only there.
 //
 // For a local attempt that is not a repetition, headOf also stores the server's log index in
-// a.After. The write has not taken effect yet, so its entry will have a higher index.
+// a.After. The write has not taken effect yet, so its entry will have a higher index. That index
+// can be up to maxSampleAge old, so if the leader lacks the results of the entries since then, a
+// repeated write's outcome is unknown.
 func headOf(a *attempt.Attempt, sample *clockSample, expiry time.Time, local bool) attemptHead {
 	h := attemptHead{expires: true, id: a.ID, expiry: sample.convert(expiry), repeat: a.Repeat}
 	switch {

@@ -44,7 +44,8 @@ func encodeDenial(meta mvcc.Meta, text string) mem.BufferSlice {
 	return mem.BufferSlice{mem.SliceBuffer(append(b, text[:min(len(text), MaxErrorBytes)]...))}
 }
 
-// lineageFlag returns answerLineage if meta.Lineage is set, and zero otherwise.
+// lineageFlag returns the reply flag answerLineage if meta has a lineage to send, and zero
+// otherwise.
 func lineageFlag(meta mvcc.Meta) byte {
 	if meta.Lineage == (mvcc.Lineage{}) {
 		return 0

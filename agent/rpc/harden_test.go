@@ -121,7 +121,7 @@ func TestGarbage(t *testing.T) {
 			}
 			defer conn.Close()
 			_ = conn.SetDeadline(time.Now().Add(limit))
-			_, _ = conn.Write(send) // it may be closed half way
+			_, _ = conn.Write(send) // the server may close the connection during the write
 			if _, err := io.Copy(io.Discard, conn); err != nil {
 				if wait, ok := err.(net.Error); ok && wait.Timeout() {
 					t.Errorf("the connection is still open after %v", limit)
@@ -165,8 +165,8 @@ func TestOversizeMessage(t *testing.T) {
 func TestHeaderBomb(t *testing.T) {
 	n := start(t, echoing, nil)
 	before := heap()
-	// One entry of 4 KB in the table of headers, named again and again by one
-	// byte, and then a stream of continuations without an end.
+	// Put one large entry into the HPACK header table, and refer to it many times at one byte each.
+	// Then send an endless series of CONTINUATION frames.
 	r := dialRaw(t, n)
 	big := hpack.HeaderField{Name: "x", Value: strings.Repeat("v", 3000)}
 	many := make([]hpack.HeaderField, 10000)
@@ -196,8 +196,8 @@ func TestManyStreams(t *testing.T) {
 	n := start(t, echoing, nil)
 	before := heap()
 	r := dialRaw(t, n)
-	// Half a message on each of more streams than there may be. Refusals of so
-	// many fit the window of a client that never widens it.
+	// Send half a message on more streams than the server reads at once. The excess is small enough
+	// that all refusals fit into the client's initial flow-control window.
 	const above = 500
 	half := framed(append([]byte{wireFormat, 0}, make([]byte, 16000)...), MaxMessageBytes)
 	refused := make(chan error, 1)
@@ -227,7 +227,7 @@ func TestManyStreams(t *testing.T) {
 	} else {
 		t.Logf("half messages of %d bytes cost %d", MaxReceiving*16000, grown)
 	}
-	// A call that is not short takes a stream of its own.
+	// While the server reads its maximum of requests, it must refuse another client's call as busy.
 	long := &ApplyRequest{Command: make([]byte, 16<<10)}
 	_, err := client(t, n, nil).Apply(t.Context(), "a", long)
 	if !Unsent(err) || !strings.Contains(err.Error(), "busy") {
@@ -235,7 +235,7 @@ func TestManyStreams(t *testing.T) {
 	}
 	_ = r.Close()
 	c := client(t, n, nil)
-	for { // until the server has seen the end of it
+	for { // until the server has noticed that the first connection is closed
 		_, err := c.Apply(t.Context(), "a", long)
 		if err == nil {
 			break
@@ -322,7 +322,7 @@ func TestSlowClients(t *testing.T) {
 			_ = r.headers(1, applyMethod)
 			err := r.framer.WriteData(1, false, framed(message, len(message)))
 			for err == nil {
-				time.Sleep(time.Second) // of the bubble
+				time.Sleep(time.Second) // in virtual time
 				err = r.framer.WriteData(1, false, framed([]byte{1}, 1))
 			}
 		}, RequestTimeout + (1<<20)*time.Second/SlowestRequest},

@@ -12,15 +12,18 @@ import (
 const (
 	// ProtocolRaft carries Raft's requests between servers.
 	ProtocolRaft byte = 1
-	// ProtocolCalls carries the Apply and Query calls of agents, over gRPC.
+	// ProtocolCalls carries the Apply and Query calls of agents, over gRPC. The service is declared
+	// by hand, without Protocol Buffers.
 	ProtocolCalls byte = 2
 	// protocolFrames was an alternative to gRPC for short calls in the first release. It is no
 	// longer served, which makes agents of that release use gRPC for all calls.
 	protocolFrames byte = 3
 	// protocolRemote is ProtocolCalls for a server of another datacenter. The caller belongs to
-	// another cluster, and never counts as a server of this one.
+	// another cluster, and never counts as a server of this one. Earlier releases refuse this
+	// protocol.
 	protocolRemote byte = 4
-	// protocolSign carries one auto_encrypt certificate request.
+	// protocolSign carries one auto_encrypt certificate request. It is the only protocol that needs
+	// no client certificate under verify_incoming.
 	protocolSign byte = 5
 )
 

@@ -54,23 +54,27 @@ const (
 	// connection costs a server about 20 KB.
 	DefaultConns = 10000
 
-	// A server allows one more handshake for every agentsPerHandshake agents, and callsPerAgent
-	// calls for each agent if that exceeds MaxCalls.
+	// In a large cluster, the limits of a server grow with the number of agents. The server allows
+	// one more concurrent handshake for every agentsPerHandshake agents. It allows callsPerAgent
+	// calls for each agent, if that is more than MaxCalls.
 	agentsPerHandshake = 8
 	callsPerAgent      = 16
 
 	// In a cluster of more than largeCluster agents, a server limits new RPC connections from
 	// client agents to connectRate per second and CPU, with a burst of connectBurst per CPU. Each
-	// new connection is followed by an anti-entropy sync and blocking queries.
+	// new connection is followed by an anti-entropy sync and blocking queries. Only completed
+	// handshakes count toward the rate, so a peer without a required certificate cannot use it up.
 	largeCluster = 500
 	connectRate  = 50
 	connectBurst = 250
 
-	// These constants configure the [pacer], which runs only in a cluster of more than largeCluster
-	// agents. The pacer releases paceBatch callers at a time. If more than paceThreshold goroutines
-	// are then waiting for it or for a CPU, it checks the scheduler's run queues every pacePoll
-	// until they are short, for at most maxPaceDelay. While more than paceBacklog callers wait,
-	// client agents cannot connect. The counts are per CPU.
+	// These constants configure the [pacer], which delays the work of client agents in a cluster of
+	// more than largeCluster agents. The counts are per CPU.
+	//   - paceBatch is how many waiting callers the pacer releases at a time.
+	//   - If more than paceThreshold goroutines are then waiting for the pacer or for a CPU, the
+	//     pacer pauses until the scheduler's run queues are short. It checks them every pacePoll,
+	//     for at most maxPaceDelay.
+	//   - While more than paceBacklog callers wait, client agents cannot connect.
 	paceThreshold = 64
 	paceBatch     = 16
 	paceBacklog   = 256

@@ -316,7 +316,8 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	established := time.Now()
 	m.tracker.Add(raw, security, func(next Security) error {
 		if h.protocol == protocolSign {
-			// A certificate request has no client certificate to check, and ends within seconds.
+			// New TLS settings never close a connection that requests a certificate. It has no
+			// client certificate to check, and ends within seconds.
 			return nil
 		}
 		err := next.recheck(conn, server, established)

@@ -58,7 +58,7 @@ func TestDial(t *testing.T) {
 		here, theirs [16]byte
 		protocol     byte
 		target       string
-		refused      Status   // zero: accepted
+		refused      Status   // zero if the connection must be accepted
 		says         []string // parts of the error
 	}{
 		{name: "same cluster", here: blue, theirs: blue, protocol: ProtocolRaft, target: "a"},
@@ -148,7 +148,7 @@ func echo(t *testing.T, m *Mux, conn net.Conn) {
 	}
 	defer accepted.Close()
 	for _, way := range []struct{ from, to net.Conn }{{conn, accepted}, {accepted, conn}} {
-		go func() { _, _ = way.from.Write([]byte("ping")) }() // seen by the read
+		go func() { _, _ = way.from.Write([]byte("ping")) }() // a failure of this write makes the read fail
 		got := make([]byte, 4)
 		if _, err := io.ReadFull(way.to, got); err != nil || string(got) != "ping" {
 			t.Fatalf("read %q, %v", got, err)
@@ -224,8 +224,8 @@ func TestRaftListenerClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer waiting.Close()
-	// One connection may still be on its way into the queue: the listener
-	// closes it either way.
+	// The connection may not have reached the listener's queue yet. Closing the listener must close
+	// it in either case.
 	if err := errors.Join(m.Raft().Close(), m.Raft().Close()); err != nil {
 		t.Fatal(err)
 	}

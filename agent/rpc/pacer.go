@@ -55,7 +55,8 @@ func (p *pacer) wait() {
 	if p.runnable()+int(p.waiting.Load()) <= paceThreshold*p.cpus {
 		return
 	}
-	// Sleeping lets the run queues drain, after which the scheduler polls the network.
+	// Sleep until few goroutines are waiting for a CPU. The Go scheduler then polls the network,
+	// and so notices Raft messages that have arrived.
 	for began := time.Now(); p.runnable() > p.cpus; {
 		if time.Since(began) >= maxPaceDelay {
 			runtime.Gosched() // under sustained load, the batch competes with other work

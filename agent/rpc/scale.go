@@ -54,7 +54,8 @@ func newConnectLimiter() *rate.Limiter {
 	return rate.NewLimiter(rate.Limit(connectRate*cpus), connectBurst*cpus)
 }
 
-// paced reports whether the connection rate limit applies to an address.
+// paced reports whether the limit on the rate of new connections applies to an address. It applies
+// in a large cluster, to all agents other than servers.
 func (m *Mux) paced(from netip.Addr) bool {
 	return clusterSize(m.cfg.Members).large() && !m.isServer(from)
 }
@@ -72,9 +73,10 @@ func (m *Mux) yieldFor(from netip.Addr) func() {
 
 func (m *Mux) isServer(from netip.Addr) bool { return m.cfg.IsServer != nil && m.cfg.IsServer(from) }
 
-// shareBackoff makes the backoff after a StatusBusy refusal apply to all servers, because in a
-// large cluster they are usually busy at the same time. In one of eight cases it does not, so that
-// the agent finds another server if only this one is busy. The caller must hold c.mu.
+// shareBackoff is called when a server has refused a connection as busy. In a large cluster, it
+// makes the client wait before it dials any server, because the servers are usually busy at the
+// same time. In one of eight cases it does nothing, so that the agent finds another server if only
+// this one is busy. The caller must hold c.mu.
 func (c *Client) shareBackoff(l *link) {
 	if !clusterSize(c.cfg.Members).large() || !errors.Is(l.failed, &Refusal{Status: StatusBusy}) {
 		return

@@ -125,7 +125,8 @@ type acceptedConn struct {
 	client   bool        // the peer's certificate is not a server certificate
 	remote   bool        // the peer is in another datacenter
 	draining atomic.Bool // the TLS settings reject the connection, which will be closed
-	// yield waits until the server has CPU time for this connection; see [pacer].
+	// yield waits until the server has CPU time for this connection, so that client agents do not
+	// delay Raft; see [pacer].
 	yield func()
 	// foreign reports whether the peer belongs to another cluster. It is set only if this server
 	// did not know its own cluster ID during the handshake.

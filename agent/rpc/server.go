@@ -178,8 +178,8 @@ func (s *Server) shutdown(served <-chan error) error {
 	select {
 	case <-graceful:
 	case <-s.whenIdle(graceful):
-		// No calls remain, only connections that their peers have not closed. Such a peer may never
-		// receive the shutdown notice, so do not wait for it.
+		// No calls remain, only connections that their peers have not closed. Close them without
+		// waiting, because such a peer may never receive the shutdown notice.
 		s.closeConns()
 		s.grpc.Stop()
 	case <-timer.C:

@@ -21,6 +21,7 @@ import (
 // pings it. A running server replies to the ping even if its handlers are blocked, for example on a
 // slow disk. If there is no reply in time, the client closes the connection, which fails the calls
 // on it. Further calls fail without being sent, until the server accepts a new connection.
+// Connections that carry only blocking queries are not monitored.
 
 // Silence is wrapped by the error of a call that failed because its server was unresponsive. That
 // error is also [Lost] or [Unsent].

@@ -25,7 +25,8 @@ func TestUnackedOfASocket(t *testing.T) {
 	if n := unacked(one); n != 0 {
 		t.Errorf("%d bytes before anything was written", n)
 	}
-	// The other side reads nothing, so at some time nothing more fits.
+	// The other side never reads, so its receive buffer eventually fills up, and further bytes stay
+	// unacknowledged.
 	_ = one.SetWriteDeadline(time.Now().Add(limit))
 	chunk := make([]byte, 1<<20)
 	for range 1000 {

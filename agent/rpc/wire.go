@@ -43,8 +43,8 @@ const (
 	answerCached      byte = 1 << 5
 	answerLineage     byte = 1 << 6 // an mvcc.Lineage follows the mvcc.Generation
 
-	// This flag is in the upper bits of a reply's consistency mode. Older agents ignore unknown
-	// bits there, but would reject an unknown bit in the flags byte.
+	// This flag is sent in the upper bits of the byte that holds a reply's consistency mode. Older
+	// agents ignore unknown bits there, but would reject an unknown bit in the flags byte.
 	modeFiltered byte = 1 << 7 // ACLs have removed items from the result
 
 	// The kinds of errors in a replyError message.
@@ -55,15 +55,17 @@ const (
 	errorDenial   byte = 5 // a Denial, with its metadata before the text
 )
 
-// largeReplies in a client's user agent announces that it accepts bodies of up to
-// maxReplyBytes. It is not a request flag because older servers reject unknown flags.
+// largeReplies is the word with which a client announces in its gRPC user agent that it accepts
+// bodies of up to maxReplyBytes. It is not a request flag because older servers reject unknown
+// flags.
 const largeReplies = "muster-large-replies"
 
-// generations in a client's user agent announces that it accepts answerGeneration, answerCached and
-// errorDenial.
+// generations is the word with which a client announces in its gRPC user agent that it accepts the
+// flags answerGeneration and answerCached, and the error kind errorDenial.
 const generations = "muster-generations"
 
-// lineages in a client's user agent announces that it accepts answerLineage.
+// lineages is the word with which a client announces in its gRPC user agent that it accepts the
+// flag answerLineage.
 const lineages = "muster-lineages"
 
 // inlineBytes is the largest body that is copied into the same buffer as its header. A longer body
@@ -381,7 +383,8 @@ type answer struct {
 	same bool
 }
 
-// append appends the reply's header to b. Its arguments and results are those of [request.append].
+// append appends the reply's header to b. body is the length of the reply's body, and room is the
+// size limit of a message. first is how many bytes of the body fit into the first message.
 func (a *answer) append(b []byte, body, room int) (out []byte, first int) {
 	flags := byte(0)
 	if a.meta.KnownLeader {
@@ -512,7 +515,8 @@ func (b *body) begin(in *message, part []byte, total int) {
 	b.data = in.appendBeyond(b.data)
 }
 
-// add appends the next message of the body. Its arguments are those of [body.begin].
+// add appends the next message of the body: part, which is in the first buffer of in, and all other
+// buffers of in.
 func (b *body) add(in *message, part []byte) error {
 	_, beyond := in.first()
 	if n := len(part) + beyond; n == 0 || n > b.total-len(b.data) {
