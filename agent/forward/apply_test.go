@@ -70,7 +70,7 @@ type leaderlessCaller struct {
 
 func (c leaderlessCaller) Apply(ctx context.Context, to string, _ *rpc.ApplyRequest) ([]byte, error) {
 	if to == c.which {
-		time.Sleep(testHold) // of the test's own time
+		time.Sleep(testHold) // in virtual time
 		return nil, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}
 	*c.done++
@@ -241,7 +241,8 @@ func TestUncertainWrites(t *testing.T) {
 	})
 }
 
-// A follower retries a write after an error with the code NoLeader, so a lost response must not have it.
+// A follower retries a write after an error with the code NoLeader. The error for a lost response
+// must therefore have another code, because that write may have taken effect.
 func TestForwardedWriteIsUncertain(t *testing.T) {
 	for _, cause := range []error{&rpc.Silence{To: "leader", For: time.Second}, context.DeadlineExceeded, io.ErrUnexpectedEOF} {
 		s := newStore(twoServers{}, testHold)

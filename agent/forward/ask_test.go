@@ -21,7 +21,7 @@ type lateCaller struct {
 
 func (c lateCaller) Query(_ context.Context, to string, _ *rpc.QueryRequest, each func(rpc.Reply) error) error {
 	if to == c.which {
-		time.Sleep(hedgeDelay + hedgeDelay/5) // of the test's own time
+		time.Sleep(hedgeDelay + hedgeDelay/5) // in virtual time
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}
 	time.Sleep(hedgeDelay / 3)
@@ -90,7 +90,7 @@ func TestDoubtEndsWithSlowServers(t *testing.T) {
 				t.Errorf("write %d, after %v: %v", i, time.Since(began), err)
 			}
 		}
-		time.Sleep(time.Minute) // until all has ended that is beside the requests
+		time.Sleep(time.Minute) // let the background probes end
 	})
 }
 

@@ -71,8 +71,8 @@ func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	return c.cache().Read(ctx, o, q)
 }
 
-// ReadThrough sends a read to the servers. For a stale discovery read, it adds the instances that
-// the servers may have lost, and returns the cached result if the servers fail.
+// ReadThrough sends a read to the servers. For a stale read of a service or node, it adds the
+// instances that the servers may have lost, and returns the cached result if the servers fail.
 func (c *Copies) ReadThrough(ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	return c.cache().ReadThrough(ctx, from, o, q)
 }

@@ -18,8 +18,8 @@ type ownPool interface {
 	Expects(service string) bool
 }
 
-// Settled is a Reader that fails rather than report a service as empty only because this agent is
-// joining or leaving.
+// Settled is a Reader that does not report a service as empty while the catalog may lack this
+// agent's own instances, because the agent is joining or leaving. It returns an error instead.
 type Settled struct {
 	From    Reader
 	Servers *Store

@@ -20,7 +20,8 @@ const maxAcceptedTokens = 1024
 // shared among callers.
 func (s *Store) Allow() error { return s.allowQuery(context.Background(), mvcc.ReadOptions{}, nil) }
 
-// admit checks the datacenter and the rate limit of an RPC that is not a query or command.
+// admit returns an error if an RPC is for another datacenter or exceeds the rate limit. It is for
+// RPCs that are neither queries nor commands.
 func (s *Store) admit(ctx context.Context, o mvcc.ReadOptions) error {
 	if err := mvcc.CheckDatacenter(o.Datacenter, s.Datacenter); err != nil {
 		return err
@@ -28,7 +29,7 @@ func (s *Store) admit(ctx context.Context, o mvcc.ReadOptions) error {
 	return s.allowQuery(ctx, o, nil)
 }
 
-// admitCommand checks the datacenter and the rate limit of a command.
+// admitCommand returns an error if a command is for another datacenter or exceeds the rate limit.
 func (s *Store) admitCommand(o mvcc.WriteOptions, cmd any) error {
 	if err := mvcc.CheckDatacenter(o.Datacenter, s.Datacenter); err != nil || !s.rate.Limited() || state.IsRenewal(cmd) {
 		return err

@@ -36,9 +36,9 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 		return nil, mvcc.Meta{}, err
 	}
 	if o.Index > 0 && s.generation.outdated(o.Index) {
-		// The index is from a replaced cluster, so no change would wake the query. Wait briefly
-		// instead of not at all, because some clients never lower their index and would poll in a
-		// tight loop.
+		// The caller's index is from a cluster that has been replaced, so no change would wake the
+		// query. Return after a short wait. Returning at once would make clients that never lower
+		// their index poll in a tight loop.
 		o.Wait = min(o.Wait, minBlockingWait)
 	}
 	var a answer
@@ -156,7 +156,8 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 			}
 			return method.Read.Retry(err), err
 		},
-		// Keep trying if a new server has joined while the query was blocked.
+		// If a new server has joined while the query was blocked, restart the time limit for
+		// retries.
 		Progress: func() bool {
 			return r.Options.Wait > 0 && slices.ContainsFunc(s.Servers.List(), func(id string) bool { return !slices.Contains(asked, id) })
 		},
@@ -172,9 +173,10 @@ func (s *Store) lags(meta mvcc.Meta) bool {
 	return meta.Mode == mvcc.Stale && meta.LastContact > rpc.MaxLag && meta.LastContact > s.scaled(rpc.MaxLag)
 }
 
-// askCurrent repeats a read whose response, lagging, came from a lagging server. It asks the best
-// other server, unless that server has recently failed or lagged too. It returns the more recent of
-// the two responses.
+// askCurrent repeats a read at another server, because the first response came from a server that
+// lags behind the leader. The parameter lagging is that response. askCurrent skips the second
+// request if the best other server has recently failed or lagged too. It returns the more recent
+// response.
 func (s *Store) askCurrent(ctx context.Context, r rpc.QueryRequest, lagging rpc.Reply) rpc.Reply {
 	servers := s.Servers.List()
 	if len(servers) == 0 || s.Servers.avoids(servers[0], time.Now(), false) {

@@ -16,8 +16,9 @@ import (
 type response struct {
 	stamp rpc.Stamp
 	value any
-	// base holds the value with its checksums, to which the next differences are applied. It is nil
-	// unless the server has sent the value as differences.
+	// base holds the result with its checksums, so that the changed rows in the server's next
+	// response can be applied to it. It is nil if the server sent the result in the ordinary
+	// encoding instead of as differences.
 	base *subscription.Result
 }
 
@@ -56,7 +57,7 @@ func (s *Store) keepResponse(q any, r rpc.QueryRequest, reply rpc.Reply, decode 
 		key = responseKey{query: key.query}
 	}
 	stamp := rpc.Stamp{Index: reply.Meta.Index, Line: reply.Meta.Line}
-	_, isKey := q.(*kv.Get) // a key's TTL can change while its stamp does not
+	_, isKey := q.(*kv.Get) // a key's TTL can change without a change of its index
 	kept, err := s.cacheOf(q).Build(key, func(kept *response) bool { return kept.stamp == stamp && !isKey }, func() (*response, int, error) {
 		decoded, size, err := decode()
 		if err != nil {

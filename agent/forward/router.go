@@ -47,16 +47,17 @@ type Router struct {
 // pending counts the writes that were sent to one server and have no response yet.
 type pending struct {
 	n     int
-	since time.Time // when the first was sent, or the latest one succeeded
+	since time.Time // when the first write was sent, or the latest write succeeded
 }
 
-// avoidance records why and until when a server is tried after all others.
+// avoidance records why and until when the router tries a failed server only after all other
+// servers.
 type avoidance struct {
 	until   time.Time
 	backoff time.Duration // how long the server is currently avoided for
 	probing bool          // a probe of the server is in flight
-	// leaderless is set if the server has reported that it has no leader. A later response to a
-	// request that needs no leader then does not end the avoidance.
+	// leaderless is set if the server has reported that it has no leader. The server then stays
+	// last even if it responds to a request that needs no leader.
 	leaderless bool
 }
 
@@ -97,8 +98,9 @@ func (r *Router) choose(now time.Time) []string {
 	trips := map[string]time.Duration{}
 	nearest := time.Duration(-1)
 	servers := r.pool.Servers()
-	// After a quorum recovery, skip servers that advertise no cluster ID. Such a server is either
-	// still empty, or belongs to the former cluster and has not announced its ID yet.
+	// If this cluster was created by a recovery from a loss of quorum, skip servers that advertise
+	// no cluster ID. Such a server is either still empty, or belongs to the former cluster and has
+	// not announced its ID yet.
 	recovered := (r.recovered != nil && r.recovered()) ||
 		slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Status == gossip.Alive && m.Tags[gossip.PredecessorTag] != "" })
 	for _, m := range servers {
@@ -120,8 +122,9 @@ func (r *Router) choose(now time.Time) []string {
 	slices.SortFunc(list, func(a, b candidate) int {
 		return cmp.Or(compareBool(a.far, b.far), cmp.Compare(a.rank, b.rank))
 	})
-	// Probe an avoided server only if it would come first without the avoidance. Probing any other
-	// server would cost that server a connection from every agent, for no benefit.
+	// A server that has failed is tried last until a probe succeeds. Probe it only if it would
+	// otherwise be this agent's first choice. Probing any other server would cost that server a
+	// connection from every agent, for no benefit.
 	wanted := true
 	for i := range list {
 		list[i].avoided = r.avoids(list[i].id, now, wanted)
@@ -203,9 +206,9 @@ func (r *Router) setLeaderless(id string) {
 	r.avoid(id).leaderless = true
 }
 
-// setLagging is like setLeaderless, for a server whose stale result was too old. It also shortens
-// the avoidance of all other servers to at most within, so that they are probed soon, and this
-// agent can leave the lagging server.
+// setLagging makes the router try a server last because the server lags behind the leader, like
+// setLeaderless. Other servers that have failed earlier are probed again after at most the duration
+// within, so that this agent soon has a server to move to.
 func (r *Router) setLagging(id string, within time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -345,8 +348,9 @@ func (r *Router) suspect(ids []string) {
 	}
 }
 
-// avoids reports whether a server is currently tried last. If its avoidance time has passed and
-// wanted is set, avoids also starts a background probe that can end the avoidance.
+// avoids reports whether a server is currently tried last. If the time for which it is avoided has
+// passed and wanted is set, avoids also starts a background probe. A successful probe returns the
+// server to its usual place.
 func (r *Router) avoids(id string, now time.Time, wanted bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -365,8 +369,8 @@ func (r *Router) avoids(id string, now time.Time, wanted bool) bool {
 	return true
 }
 
-// probeAvoided probes an avoided server. It ends the avoidance if the probe succeeds, and otherwise
-// extends it with a longer backoff.
+// probeAvoided probes a server that is tried last because it has failed. If the probe succeeds, the
+// server returns to its usual place. Otherwise it stays last, for a longer time than before.
 func (r *Router) probeAvoided(id string, a *avoidance) {
 	can := r.probe(context.Background(), id) == nil
 	r.mu.Lock()

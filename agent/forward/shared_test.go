@@ -24,7 +24,7 @@ type countingCaller struct {
 
 func (c countingCaller) Query(ctx context.Context, _ string, _ *rpc.QueryRequest, each func(rpc.Reply) error) error {
 	n := c.asked.Add(1)
-	time.Sleep(100 * time.Microsecond) // of the test's own time
+	time.Sleep(100 * time.Microsecond) // in virtual time
 	if err := ctx.Err(); err != nil {
 		return err
 	}

@@ -1,5 +1,15 @@
-// Package forward sends queries and commands to the servers of one datacenter. It selects a
-// server, fails over when that server is down or slow, and retries until the hold timeout.
+// Package forward sends queries and commands to the servers of one datacenter. It selects a server,
+// fails over when that server is down or slow, and retries until the hold timeout.
+//
+// Suppose that a client agent waits in a blocking query at server A, when A is cut off from the
+// other servers. Once A has lagged for rpc.MaxLag, it ends its blocking queries, and the responses
+// report the lag. The agent moves A to the end of its list, sends the next query to server B, and
+// receives the changes that A has missed. It uses A again once a probe shows that A has a leader.
+// The agents could poll the servers' state instead, but that would cost RPCs even in a healthy
+// cluster.
+//
+// If every server lags, the agent uses the stale results. The discovery cache, however, never
+// replaces a cached result with an older one from a lagging server.
 package forward
 
 import (
@@ -70,12 +80,14 @@ type Store struct {
 	// responses caches the servers' responses by query. A request tells the server which version is
 	// cached, and the server omits the result if that version is still correct for the caller.
 	responses *cache.Cache[responseKey, *response]
-	// lists is like responses, for results that can span the catalog.
+	// lists is a second cache like responses, for results that can be as large as the catalog, such
+	// as the list of all checks.
 	lists *cache.Cache[responseKey, *response]
 	// shared holds the groups that merge concurrent identical reads of this agent's clients into
 	// one RPC.
 	shared *cache.Cache[string, *coalesce.Group[answer]]
-	// subscriber is nil before [Store.Subscribe].
+	// subscriber serves stale blocking queries from one shared RPC. It is nil until
+	// [Store.Subscribe] is called.
 	subscriber *subscriber
 	generation generationWatch
 }

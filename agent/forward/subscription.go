@@ -25,7 +25,7 @@ type subscriber struct {
 
 	mu       sync.Mutex
 	byKey    map[memberKey]*member
-	byNumber map[uint64]*member // the members that were sent to the current server
+	byNumber map[uint64]*member // the queries that were sent to the current server
 	numbered uint64
 	added    []*member
 	removed  []uint64
@@ -44,8 +44,8 @@ type subscriber struct {
 	confirmation            chan struct{}
 	// confirmedIndex is the index of the server's state when it last confirmed a request.
 	confirmedIndex uint64
-	// lags counts how often a server has reported that it lags. An increase makes the waiting
-	// readers return.
+	// lags counts how often a server has reported that it lags behind the leader. Each increase
+	// ends the blocking queries that are waiting.
 	lags int
 	// down is set when all servers have failed in turn, and is cleared when one responds. failure
 	// is the last error.
@@ -61,20 +61,23 @@ type member struct {
 	memberKey
 	q       any
 	readers int
-	// keepUntil is the time after which the member is dropped if it has no readers.
+	// keepUntil is the time after which the query is removed from the subscription if it has no
+	// readers.
 	keepUntil time.Time
-	// updated is closed and replaced to make the member's readers check its state again.
+	// updated is closed and replaced to wake the readers that wait for this query.
 	updated chan struct{}
 
 	number  uint64 // zero until the query is sent to the current server
 	result  *subscription.Result
 	event   subscription.Event // the last event, without its Parts
 	offered bool               // sent to some server; used only by run's goroutine
-	// current is set once the current server has sent the result.
+	// current is set once the server that now serves the subscription has sent this query's result.
 	current bool
-	// err is set once the member has ended. It is the server's denial, or errDeclined.
+	// err is set once the query has left the subscription. It is the server's ACL denial, or
+	// errDeclined.
 	err error
-	// status is the metadata of the batch with the last result or the denial.
+	// status is the server's metadata from the batch of events that delivered this query's last
+	// result or its ACL denial.
 	status mvcc.Meta
 
 	// newest is the highest last-modified index (Event.Changed) of any event, and newestSum is the
@@ -84,19 +87,21 @@ type member struct {
 	newest    uint64
 	newestSum subscription.Sum
 	revisions int
-	// confirmedIndex is the highest reader's index for which the server has confirmed the result,
-	// although the result has a lower index itself, as an empty result does.
+	// confirmedIndex helps when a reader's index is higher than the result's own index, as happens
+	// with an empty result. It is the highest such reader's index at which the server has confirmed
+	// that the result is still current.
 	confirmedIndex uint64
-	// delivered is the value of revisions when a reader last got the result.
+	// delivered is the value that the field revisions had when a reader last got the result. A
+	// difference shows that the result has changed since, although its index has not.
 	delivered int
 }
 
 var (
 	// errDeclined means that a query must be sent in an RPC of its own.
 	errDeclined = errors.New("the subscription does not carry the query")
-	// errUnsubscribed is like errDeclined, for a reader that was already waiting. The cause may be
-	// a change of the reader's permissions, which a new blocking query would not notice. The reader
-	// must therefore read again without blocking.
+	// errUnsubscribed means that a query left the subscription while a reader was waiting for it.
+	// The cause may be a change of the reader's permissions, which a new blocking query would not
+	// notice. The reader must therefore read again in its own RPC, without blocking.
 	errUnsubscribed = errors.New("the subscription no longer carries the query")
 )
 
@@ -136,7 +141,8 @@ func (s *Store) await(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	o.Wait = time.Until(end)
 	if err != errDeclined || o.Wait <= 0 {
 		// Read without blocking, because the caller's index does not show whether its result is
-		// still current.
+		// still current. That happens if the query left the subscription during the wait, or if the
+		// subscription's result has a lower index than the caller's.
 		o.Index, o.Wait = 0, 0
 	}
 	if err := s.allowQuery(ctx, o, q); err != nil {
@@ -147,7 +153,8 @@ func (s *Store) await(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 
 // read returns a query's result from the subscription. Like a blocking query on a server, it waits
 // until the index rises, the token's permissions change, the server lags, or the wait time ends.
-// When the wait time ends, it asks the server to confirm that the result is still current.
+// When the wait time ends, it asks the server to confirm that the result is still current. If all
+// servers fail, it returns an error after the hold timeout.
 func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte) (answer, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -224,8 +231,8 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 
 // The caller of any of the following methods must hold b.mu.
 
-// member returns the member for a query and token, and adds one to the subscription if necessary.
-// It returns nil if the query cannot be subscribed, for example because of a limit.
+// member returns the subscribed query for a query and token, and adds it to the subscription if
+// necessary. It returns nil if the query cannot be subscribed, for example because of a limit.
 func (b *subscriber) member(token string, query []byte) *member {
 	if m := b.byKey[memberKey{string(query), token}]; m != nil {
 		return m
@@ -241,8 +248,9 @@ func (b *subscriber) member(token string, query []byte) *member {
 		return nil
 	}
 	m := &member{memberKey: memberKey{string(query), strings.Clone(token)}, q: q, updated: make(chan struct{})}
-	// Remember the generation that the reader's index belongs to. If the servers are replaced
-	// before the first result arrives, that result then counts as a change.
+	// Remember the servers' current generation, from which the reader has its index. If the servers
+	// are replaced before the first result arrives, that result has another generation, and wakes
+	// the reader whatever its index.
 	m.status.Generation = b.store.generation.latest()
 	b.byKey[m.memberKey], b.added = m, append(b.added, m)
 	b.requestDue()
@@ -273,7 +281,8 @@ func (b *subscriber) wakeAll() {
 	}
 }
 
-// setResult replaces a member's result with r, which may be nil, and updates the memory accounting.
+// setResult replaces the result of the subscribed query m with r, which may be nil, and updates the
+// memory accounting.
 func (b *subscriber) setResult(m *member, r *subscription.Result) {
 	before := b.bytes
 	if m.result != nil {
@@ -286,7 +295,7 @@ func (b *subscriber) setResult(m *member, r *subscription.Result) {
 	b.store.Caches.Pin(int64(b.bytes - before))
 }
 
-// withdraw asks the server to stop sending events for a member.
+// withdraw asks the server to stop sending events for the subscribed query m.
 func (b *subscriber) withdraw(m *member) {
 	if m.number != 0 {
 		delete(b.byNumber, m.number)
@@ -296,9 +305,9 @@ func (b *subscriber) withdraw(m *member) {
 	m.number, m.current = 0, false
 }
 
-// end removes a member's query from the subscription, and makes its readers fail with err. A
-// declined member stays in b.byKey for declinedTime, so that the query is not sent to the server
-// again at once.
+// end removes the query m from the subscription, and makes its readers fail with err. A query that
+// the server has declined stays in b.byKey for declinedTime, so that the query is not sent to the
+// server again at once.
 func (b *subscriber) end(m *member, err error) {
 	b.withdraw(m)
 	b.setResult(m, nil)
@@ -309,7 +318,7 @@ func (b *subscriber) end(m *member, err error) {
 	}
 }
 
-// sweep drops the members that are no longer needed, and reports whether any are left.
+// sweep removes the subscribed queries that are no longer needed, and reports whether any are left.
 func (b *subscriber) sweep() bool {
 	now := time.Now()
 	for key, m := range b.byKey {
