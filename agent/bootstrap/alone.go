@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/discover"
 )
 
-// errClusterExists means that a server in bootstrap mode has found an existing cluster.
+// errClusterExists means that a server in bootstrap mode has found an existing cluster, and so does
+// not create its own.
 var errClusterExists = errors.New("bootstrap mode is set, but a cluster already exists: waiting for the leader to add this server")
 
 // errNotJoined explains why a server in dev mode has no leader: its join addresses have not
@@ -22,7 +23,8 @@ var errNotJoined = errors.New("waiting for a join address to respond; without jo
 
 // tryAlone returns the function that [Bootstrapper.Run] calls repeatedly in bootstrap mode and dev
 // mode. The function searches for an existing cluster, and bootstraps a single-server cluster if it
-// finds none. Its error says what it is waiting for. since is the start of the search.
+// finds none. Its error says what it is waiting for. since is the start of the search. If several
+// servers in bootstrap mode see each other, only the one with the lowest ID bootstraps.
 func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if b.Dev && len(b.livingServers()) < 2 {
@@ -53,7 +55,7 @@ func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 		for _, id := range slices.Sorted(maps.Keys(answers)) {
 			if voters := answers[id].Voters; len(voters) > 0 {
 				if b.Dev {
-					return nil // normal in dev mode: that cluster's leader adds this server
+					return nil // normal in dev mode: the existing cluster's leader adds this server
 				}
 				return fmt.Errorf("%w (its servers: %s)", errClusterExists, strings.Join(voters, ", "))
 			}

@@ -35,13 +35,18 @@ type Config struct {
 	// ID is this server's node ID, and Datacenter is its datacenter.
 	ID, Datacenter string
 	// Expect is bootstrap_expect, the number of servers that bootstrap the cluster together. If it
-	// is zero, the server adopts the value of another server.
+	// is zero, the server adopts the value of another server. It then takes part in choosing the
+	// initial configuration like any other server. Every initial configuration therefore includes a
+	// server with the setting.
 	Expect int
 	// Alone enables bootstrap mode, in which this server bootstraps a cluster by itself unless it
 	// finds an existing one.
 	Alone bool
 	// Dev enables dev mode, which is like Alone, except that the server waits for its join
-	// addresses to respond.
+	// addresses to respond. That wait has no time limit. With a limit, the server would create its
+	// own cluster if the agent that it should join started slowly, and the two clusters could never
+	// merge. If the addresses respond but no other server appears, the server bootstraps, because
+	// the addresses may belong to client agents.
 	Dev bool
 	// Join lists the agent's retry_join entries.
 	Join []string
@@ -62,8 +67,9 @@ type Bootstrapper struct {
 	// searched is closed after the first attempt to join all addresses, or if there are no
 	// addresses.
 	searched chan struct{}
-	// noOtherListener is true if, in that first attempt, every address either responded or refused
-	// the connection. No slow agent can then have been missed. It is valid once searched is closed.
+	// noOtherListener is true if every join address either responded or refused the connection
+	// during the first attempt to join. No agent can then have been missed for being slow. The
+	// field is valid once searched is closed.
 	noOtherListener bool
 	// reached is true if all join addresses responded to the last attempt.
 	reached atomic.Bool
@@ -141,7 +147,9 @@ func (b *Bootstrapper) visibleServers() visible { return visibleTo(b.ID, b.Expec
 // visibleTo classifies the live servers from the viewpoint of the server self, whose
 // bootstrap_expect is expects. servers includes self, and its order does not affect the result.
 // Servers without bootstrap_expect take part in bootstrapping only while too few servers have the
-// setting.
+// setting. In releases up to 0.7, such servers never accept a proposal, so always including them
+// would block the other servers. The choice does not affect safety, because the protocol is safe
+// for any member lists.
 func visibleTo(self string, expects int, servers []gossip.Member) (out visible) {
 	if expects == 0 {
 		for _, m := range servers {

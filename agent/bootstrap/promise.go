@@ -23,15 +23,16 @@ func (b ballot) compare(o ballot) int {
 // accept no ballot below Floor, and to join no initial configuration other than Servers.
 type promise struct {
 	Floor ballot
-	// proposal is the accepted proposal. Its Servers are empty if the server has accepted none.
+	// proposal is the proposed configuration that this server has accepted. Its Servers are empty
+	// if the server has accepted none.
 	proposal
 	// Past lists the proposals that the server accepted earlier, and then abandoned for another
 	// one.
 	Past []proposal `json:",omitempty"`
 }
 
-// accepting returns the promise that results from accepting the proposal by. The previous proposal
-// moves to Past, unless it has the same servers and nonces.
+// accepting returns the promise that the server has after it accepts the proposal in the parameter
+// "by". The previously accepted proposal moves to Past, unless it has the same servers and nonces.
 func (p *promise) accepting(by proposal) promise {
 	next := promise{Floor: by.Ballot, proposal: by}
 	for _, old := range append(slices.Clone(p.Past), p.proposal) {
@@ -48,8 +49,9 @@ func (p *promise) accepting(by proposal) promise {
 	return next
 }
 
-// isCurrent reports whether the server has accepted a proposal, and has not prepared for a higher
-// ballot since. The server is then still willing to install that configuration.
+// isCurrent reports whether the server has accepted a proposal, and has not promised since then to
+// reject that proposal's ballot in favor of a higher one. The server is then still willing to
+// install that configuration.
 func (p *promise) isCurrent() bool { return len(p.Servers) > 0 && p.Floor == p.Ballot }
 
 // proposal is a proposed initial Raft configuration.
@@ -58,7 +60,8 @@ type proposal struct {
 	// configuration.
 	First, Ballot ballot
 	Servers       []string `json:",omitempty"`
-	// Nonces identifies the data directory that each of Servers had at the time, in the same order.
+	// Nonces holds a random identifier of the data directory that each of Servers had when the
+	// configuration was proposed, in the same order.
 	Nonces []string `json:",omitempty"`
 }
 
@@ -109,8 +112,8 @@ func (s *server) answer(c request) (response, error) {
 	return a, nil
 }
 
-// refusalReason returns why this server, whose state is a, rejects the proposal in c. It returns ""
-// if the server accepts the proposal. The caller must hold s.mu.
+// refusalReason returns why this server rejects the proposed configuration in the request c, or ""
+// if the server accepts it. a is this server's current bootstrap state. The caller must hold s.mu.
 func (s *server) refusalReason(a *response, c *request) string {
 	self := slices.Index(c.Servers, s.id)
 	switch {

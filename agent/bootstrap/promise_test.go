@@ -14,7 +14,7 @@ type manualServers struct {
 	*testCluster
 	run  map[string]*server
 	down map[string]bool
-	// lost is true for what does not arrive.
+	// lost reports whether the network drops the request c to a server.
 	lost func(to string, c request) bool
 }
 
@@ -98,14 +98,15 @@ func TestAPromiseOutlastsBootstrapMode(t *testing.T) {
 	}
 	_ = y.try("s1", "s2")
 	y.oneMade("s0 s1 s2")
-	// It is part of that, and nothing is wrong with bootstrap mode then.
+	// Once s0 has a Raft configuration, bootstrap mode is no longer an error, despite its promise.
 	y.servers["s0"].voters = []string{"s0", "s1", "s2"}
 	if err := y.run["s0"].bootstrapAlone(); err != nil {
 		t.Error(err)
 	}
 }
 
-// A server that has only prepared for a ballot, and has accepted no proposal, may bootstrap alone.
+// A server may bootstrap alone if it has only promised to reject lower ballots, and has accepted no
+// proposed configuration.
 func TestBootstrapModeBeginsAfterAQuestion(t *testing.T) {
 	y := newManualServers(t, 2, 2)
 	if _, err := y.run["s0"].answer(request{Op: opPrepare, Ballot: ballot{1, "s1"}}); err != nil {
@@ -181,8 +182,8 @@ func TestAGrownClusterIsNoOther(t *testing.T) {
 	y.oneMade("s0 s2 s3")
 }
 
-// A proposal that one server has abandoned is not dead for the others. Here s1 abandons a
-// configuration that s0, s2 and s3 can bootstrap without it.
+// A proposed configuration can still form a cluster after one of its servers has abandoned it. Here
+// s1 abandons a configuration that s0, s2 and s3 can bootstrap without it.
 func TestGivingUpAloneIsNoDenial(t *testing.T) {
 	y := newManualServers(t, 7, 3)
 	y.see("s0", "s1", "s2", "s3", "s4")
@@ -212,17 +213,17 @@ func TestWhatWasGivenUpInVainBinds(t *testing.T) {
 	_ = y.try("s0")
 	y.down["s0"] = true
 	y.see("s1", "s2", "s3")
-	// Something else came to nothing before, so s1 does not see that all have
-	// promised the first.
+	// Let s2 prepare for a higher ballot, as if another proposal had failed earlier. s1 then cannot
+	// tell that all servers have accepted the first configuration.
 	if _, err := y.run["s2"].answer(request{Op: opPrepare, Ballot: ballot{2, "s1"}}); err != nil {
 		t.Fatal(err)
 	}
 	y.loses("s2", opAccept)
-	_ = y.try("s1") // s1 and s3 promise it
+	_ = y.try("s1") // s1 and s3 accept the second configuration
 	y.lost = nil
 	y.down["s0"] = false
 	y.see("s0", "s2")
-	_ = y.try("s2") // which makes the first, with s0
+	_ = y.try("s2") // s2 installs the first configuration, which includes s0
 	y.oneMade("s0 s1 s2")
 	y.down["s0"], y.down["s2"] = true, true
 	y.see("s1", "s3", "s4")
@@ -238,13 +239,13 @@ func TestWhatWasGivenUpInVainBinds(t *testing.T) {
 func TestStuckBetweenTwoConfigurations(t *testing.T) {
 	y := newManualServers(t, 5, 3)
 	y.see("s0", "s1", "s2", "s3", "s4")
-	_ = y.try("s0")                         // makes it; all have promised it
-	y.down["s0"], y.down["s4"] = true, true // s4 for ever
+	_ = y.try("s0")                         // s0 installs the configuration, which all its servers have promised
+	y.down["s0"], y.down["s4"] = true, true // s4 never returns
 	y.see("s1", "s2", "s3")
 	y.loses("s3", opAccept)
 	_ = y.try("s1")
 	y.lost = nil
-	y.down["s0"] = false // after a crash
+	y.down["s0"] = false // s0 restarts
 	y.see("s0", "s1", "s2", "s3")
 	_ = y.try("s3", "s2", "s0")
 	err := y.try("s1")
@@ -260,8 +261,8 @@ func TestStuckBetweenTwoConfigurations(t *testing.T) {
 	}
 }
 
-// Here s4 has no bootstrap_expect, and no longer counts once s2 and s3 have joined. It could still
-// form a cluster with s1, so the others must wait.
+// Here s4 has no bootstrap_expect, so it is left out of new proposals once s2 and s3 have joined.
+// It could still form a cluster with s1, so the others must wait.
 func TestPromiseOfAServerThatNoLongerCounts(t *testing.T) {
 	y := newManualServers(t, 5, 3)
 	y.see("s0", "s1", "s4")
@@ -275,7 +276,7 @@ func TestPromiseOfAServerThatNoLongerCounts(t *testing.T) {
 	if made := y.made(); len(made) > 0 {
 		t.Fatalf("got the configurations %v, want none", made)
 	}
-	y.see("s0", "s2", "s3", "s4") // the effect of the remedy
+	y.see("s0", "s2", "s3", "s4") // what the servers see once the operator has followed the error's advice
 	_ = y.try("s0", "s2", "s3", "s4")
 	y.oneMade("s0 s2 s3 s4")
 }

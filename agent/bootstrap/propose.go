@@ -26,7 +26,10 @@ var errStuck = errors.New("a configuration exists in which no leader can be elec
 // errLeftOut means that this server cannot propose a new initial Raft configuration, because an
 // interrupted earlier proposal might still form a second cluster. The earlier proposal lists
 // servers that are running, but that the new proposal leaves out. Usually they are left out because
-// they have no bootstrap_expect; see [visibleTo].
+// they have no bootstrap_expect; see [visibleTo]. Suppose that such a server has promised a
+// configuration, and that another server of that configuration has failed. If the failed server
+// returned, the two could still form a cluster. The other servers therefore wait until it returns,
+// or until the operator gives the setting to the server that lacks it.
 var errLeftOut = errors.New("cannot bootstrap without the servers of an interrupted attempt")
 
 // stuck checks whether a configuration that has never had a leader has too few available servers to
@@ -84,7 +87,7 @@ func (s *server) try(ctx context.Context) error {
 	sees := s.visibleServers()
 	expects := s.expected(sees)
 	if expects < 2 && len(s.node.Promise()) == 0 {
-		return nil // a leader adds this server
+		return nil // a cluster exists, and its leader will add this server
 	}
 	answers, err := s.askAll(ctx, slices.Concat(sees.expecting, sees.others), request{Op: opLook})
 	mine, ok := answers[s.id]
@@ -151,7 +154,8 @@ func (s *server) configurationToAdopt(mine response, answers map[string]response
 		return nil
 	}
 	promised := mine.Promise
-	// Ignore a promise that does not list this server. It was made under a previous node ID.
+	// Ignore a promised configuration that does not list this server. The promise was then made
+	// under a previous node ID.
 	if slices.Contains(promised.Servers, s.id) {
 		for _, a := range answers {
 			if slices.Equal(a.Voters, promised.Servers) {
@@ -164,8 +168,8 @@ func (s *server) configurationToAdopt(mine response, answers map[string]response
 		return nil
 	}
 	// A server that lost its data during the bootstrap does not know what it promised. It may still
-	// install the existing configuration if no entry was ever committed and no server has promised
-	// a different one, because it then cannot have lost any data.
+	// install the existing configuration under two conditions: no entry was ever committed, and no
+	// server has promised a different configuration. No data can have been lost in that case.
 	if voters := existingVoters(answers); slices.Contains(voters, s.id) && untouched(voters, answers) {
 		return voters
 	}
@@ -225,8 +229,8 @@ func untouched(voters []string, answers map[string]response) bool {
 }
 
 // install installs servers as this server's initial Raft configuration, and notifies the other
-// servers. It does nothing if the stored promise has changed since the caller read it as the
-// argument as.
+// servers. The argument as is the promise on which the caller based its decision. If the stored
+// promise has changed since, install does nothing.
 func (s *server) install(ctx context.Context, servers []string, as promise) error {
 	s.mu.Lock()
 	now, err := s.state()
@@ -264,8 +268,8 @@ func (s *server) propose(ctx context.Context, servers []string, answers map[stri
 	for _, id := range servers {
 		call.Nonces = append(call.Nonces, answers[id].Nonce)
 	}
-	// This server accepts first. If it then crashes, the other servers can infer its promise from
-	// their own; see chosen.
+	// This server accepts its own proposal before it asks the others. If it then crashes, a server
+	// that has accepted the proposal knows that the proposer has accepted it too; see chosen.
 	for _, ids := range [][]string{{s.id}, without(servers, s.id)} {
 		got, err := s.askAll(ctx, ids, call)
 		for id, a := range got {
@@ -281,8 +285,9 @@ func (s *server) propose(ctx context.Context, servers []string, answers map[stri
 }
 
 // findDeadProposals returns the other proposals that the servers have accepted before, after
-// checking that none of them can still form a cluster. It first prepares the affected servers for
-// the ballot next. It returns an error if an earlier proposal cannot be abandoned safely.
+// checking that none of them can still form a cluster. It first makes the servers of those
+// proposals promise to reject all ballots below next. It returns an error if an earlier proposal
+// cannot be abandoned safely.
 func (s *server) findDeadProposals(ctx context.Context, servers []string, next ballot, answers map[string]response) ([]proposal, error) {
 	held := otherPromises(servers, answers)
 	if len(held) == 0 {
@@ -310,10 +315,12 @@ func (s *server) findDeadProposals(ctx context.Context, servers []string, next b
 }
 
 // checkDead returns nil if the earlier proposal p can no longer form a cluster once servers accept
-// a new proposal. Otherwise the error says what to wait for. got has the responses to opPrepare.
+// a new proposal. Otherwise the error says what to wait for. got holds the servers' responses to
+// the request opPrepare, by server ID.
 func (s *server) checkDead(p proposal, servers []string, got map[string]response) error {
 	for _, id := range p.Servers {
-		// p may already have formed a cluster, whose voters have changed since.
+		// This server's Raft configuration has a server of the earlier proposal p as a voter, so p
+		// may already have formed a cluster. The other voters may have changed since.
 		if slices.ContainsFunc(got[id].Voters, func(id string) bool { return slices.Contains(p.Servers, id) }) {
 			return errors.New("a cluster already exists and includes server " + id)
 		}

@@ -36,10 +36,12 @@ type server struct {
 	ask            func(ctx context.Context, id string, r request) (response, error)
 	node           raftNode
 	logBootstrap   func(servers string) // logs that a cluster is being bootstrapped
-	// woken is sent a value when there is a reason to try again at once.
+	// woken is sent a value when this server should make its next attempt to bootstrap at once,
+	// instead of waiting for the next interval.
 	woken chan struct{}
 
-	// mu is held while the promise is checked and replaced, and while a configuration is installed.
+	// mu is held while the stored bootstrap promise is checked and replaced, and while a Raft
+	// configuration is installed.
 	mu sync.Mutex
 }
 

@@ -28,7 +28,7 @@ type testCluster struct {
 	loss    float64
 	servers map[string]*testServer
 	expects int
-	forgets bool // promises are not kept
+	forgets bool // servers forget the configurations that they have promised
 	mixed   bool // some servers have no bootstrap_expect
 	leftOut bool // a server has reported errLeftOut
 	prompt  bool // no request times out
@@ -41,10 +41,10 @@ type testServer struct {
 	expects int
 	sees    []string
 	up      bool
-	dead    bool // for ever
+	dead    bool // the server never returns
 	life    int
 	voters  []string
-	disk    int // how many it has had
+	disk    int // counts the server's data directories, including wiped ones
 	promise []byte
 	run     *server
 	stop    context.CancelFunc
@@ -246,7 +246,8 @@ func (n testNode) Promise() []byte {
 	n.s.w.mu.Lock()
 	defer n.s.w.mu.Unlock()
 	if n.s.w.forgets {
-		// Only the ballots are kept, which say nothing of what was promised.
+		// Simulate a server that forgets the configurations that it has promised. It keeps only its
+		// ballots.
 		var p promise
 		if json.Unmarshal(n.s.promise, &p) != nil || p.Servers == nil {
 			return n.s.promise
@@ -367,7 +368,8 @@ func (w *testCluster) awaitCluster() bool {
 	return false
 }
 
-// followLeftOutRemedy gives every server a bootstrap_expect, if a server has advised that.
+// followLeftOutRemedy acts as an operator who follows the advice in errLeftOut. If a server has
+// reported that error, it gives every server a bootstrap_expect.
 func (w *testCluster) followLeftOutRemedy() {
 	w.mu.Lock()
 	advised := w.leftOut
@@ -405,7 +407,7 @@ func found(t *testing.T, seed uint64, forgets, mixed bool) (split bool) {
 			}
 		}
 		w.loss = max(0, 0.4*r.Float64()-0.1)
-		dying := 0 // how many may be gone for ever: two might be a cluster
+		dying := 0 // how many servers may die permanently; two might have formed a cluster
 		if r.IntN(3) == 0 {
 			dying = min(servers-expects, 1)
 		}
@@ -416,7 +418,7 @@ func found(t *testing.T, seed uint64, forgets, mixed bool) (split bool) {
 			for _, s := range w.servers {
 				s.kill()
 			}
-			time.Sleep(10 * time.Second) // for what is still under way
+			time.Sleep(10 * time.Second) // let the requests in flight end
 		}()
 		for range 10 + r.IntN(30) {
 			w.see()
@@ -441,7 +443,7 @@ func found(t *testing.T, seed uint64, forgets, mixed bool) (split bool) {
 				break
 			}
 		}
-		// Everybody who lives sees everybody who lives.
+		// From now on, no message is lost, and all live servers see each other.
 		w.mu.Lock()
 		w.loss, w.leftOut = 0, false
 		w.mu.Unlock()
@@ -469,7 +471,7 @@ func found(t *testing.T, seed uint64, forgets, mixed bool) (split bool) {
 				for _, id := range ids {
 					s := w.servers[id]
 					err := s.run.try(t.Context())
-					// These a person has to settle.
+					// These errors are acceptable outcomes, which only an operator can resolve.
 					void = void || errors.Is(err, errVoid) || errors.Is(err, errStuck) && w.lost()
 					states = append(states, fmt.Sprintf("%s has %v, promised %s: %v", id, s.voters, s.promise, err))
 				}
@@ -497,8 +499,8 @@ func TestServersThatSeeDifferentOthersBeginOneCluster(t *testing.T) {
 	}
 }
 
-// If servers forget their promises, two clusters do form. That shows that the previous test can
-// detect the fault.
+// If servers forget their promises, two clusters do form. That shows that
+// TestServersThatSeeDifferentOthersBeginOneCluster can detect the fault.
 func TestWithoutPromisesTwoClustersBegin(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -662,7 +664,7 @@ func TestServersWithoutANumber(t *testing.T) {
 					s.sees, s.dead = ids[1:], i == 0
 				}
 			}
-			defer time.Sleep(10 * time.Second) // for what is still under way
+			defer time.Sleep(10 * time.Second) // let the requests in flight end
 			for _, id := range w.ids() {
 				w.servers[id].start()
 				defer w.servers[id].kill()
