@@ -27,7 +27,7 @@ const PhraseMoved = "This agent moved to another cluster, whose servers took the
 const clusterPollInterval = 500 * time.Millisecond
 
 // In a pool of more than largePool members, a client agent keeps its cluster ID for serverGrace
-// after its last server has failed.
+// after its last server has failed; see [withinServerGrace].
 const (
 	largePool   = 64
 	serverGrace = time.Minute
@@ -111,7 +111,8 @@ func (c *Cluster) Resume(node *consensus.Node) {
 	c.Tell()
 }
 
-// predecessor is [state.View.Predecessor] on a server, and empty on a client agent.
+// predecessor returns the ID of the cluster from which this cluster was recovered; see
+// [state.View.Predecessor]. It returns "" on a client agent.
 func (c *Cluster) predecessor() string {
 	if c.view == nil {
 		return ""
@@ -215,7 +216,8 @@ func (c *Cluster) Tell() {
 	c.announced = next
 }
 
-// TellSoon makes [Cluster.Follow] call [Cluster.Tell], and returns without waiting.
+// TellSoon has the goroutine of [Cluster.Follow] update this agent's gossip tags with
+// [Cluster.Tell], and returns without waiting.
 func (c *Cluster) TellSoon() {
 	select {
 	case c.due <- struct{}{}:
@@ -231,7 +233,8 @@ func (c *Cluster) AnnounceSync() {
 	c.TellSoon()
 }
 
-// AnnounceUnsynced adds [gossip.UnsyncedTag] to this agent's tags again, in the background.
+// AnnounceUnsynced adds [gossip.UnsyncedTag] to this agent's tags again, in the background. The tag
+// says that the catalog may hold outdated results of this agent's checks.
 func (c *Cluster) AnnounceUnsynced() {
 	c.unsynced.Store(true)
 	c.TellSoon()

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// PhraseJoined is a stable log message.
+// PhraseJoined is a stable log phrase. Operators search logs for it, so it must not change.
 const PhraseJoined = "Join cluster completed"
 
 // Joiner joins the addresses in retry_join, and those that operators request. It also handles
@@ -53,7 +53,9 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 			n, err = j.Inspector.Members.Join(ctx, addresses)
 		}
 		searched(errors.Join(err, lookupErr))
-		// The list may name this agent's own address, which always responds.
+		// The address list may name this agent's own address, which always responds. An attempt
+		// therefore also fails if another agent has refused the join, and, with bootstrap_expect,
+		// if only this agent has responded.
 		if n == 0 || gossip.IsRefusal(err) {
 			return false, cmp.Or(err, errNothingToJoin)
 		}

@@ -77,8 +77,8 @@ func (d *Departure) Run(ctx context.Context) {
 			// pointless.
 			return
 		}
-		// Some member is reachable. Agents of older releases accept a leave without acknowledging
-		// it, so continue.
+		// The leave was not acknowledged, but some member is reachable. Continue, because agents of
+		// older releases accept a leave without acknowledging it.
 	}
 	if several {
 		limited, cancel := context.WithTimeout(ctx, leaveLimit)
@@ -95,15 +95,17 @@ func (d *Departure) Run(ctx context.Context) {
 // promotion. That situation arises during a rolling restart.
 //
 // If the wait times out, Prepare returns an error only on the last running voter. The server must
-// then stop without leaving, so that it remains a voter.
+// then stop without leaving, so that it remains a voter. The other of the last two voters leaves
+// anyway. Its host may never return, and if it stayed a voter, the remaining voter alone would have
+// no quorum.
 func (d *Departure) Prepare(ctx context.Context) error {
 	if d.Node == nil {
 		return nil
 	}
 	waiting, cancel := context.WithTimeout(ctx, promotionLimit)
 	defer cancel()
-	// Set the flag before polling the other voters. If two servers leave at once, at least one of
-	// them then sees that the other is leaving.
+	// Mark this server as leaving before polling the other voters. If two servers leave at once, at
+	// least one of them then sees that the other is leaving.
 	d.Members.departing.Store(true)
 	staying := map[string]bool{}
 	unavailable := d.unavailableVoters(waiting, staying)
@@ -140,7 +142,8 @@ func (d *Departure) Prepare(ctx context.Context) error {
 		successors[0].Name, promotionLimit)
 }
 
-// awaitedWithout is like [awaitedVoters], but ignores the servers in unavailable.
+// awaitedWithout returns the number of running voters, and the non-voters whose promotion this
+// server should wait for, like [awaitedVoters]. It ignores the servers in unavailable.
 func (d *Departure) awaitedWithout(unavailable map[string]bool) (running int, successors []gossip.Member) {
 	servers := slices.DeleteFunc(slices.Clone(d.Members.Servers()), func(m gossip.Member) bool { return unavailable[m.ID] })
 	return awaitedVoters(d.Members.ID, d.Node.Peers(), servers)

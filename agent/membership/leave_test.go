@@ -9,7 +9,8 @@ import (
 )
 
 func TestAwaitedVoter(t *testing.T) {
-	// The first server leaves.
+	// Each key lists the members of a cluster, of which the first is leaving. The value names the
+	// servers whose promotion that server must wait for.
 	for servers, want := range map[string]string{
 		"voter":                       "",
 		"voter voter client":          "",

@@ -105,8 +105,8 @@ func (m *Members) Follow(ctx context.Context, r Registry, gone, met func(id stri
 	places := 0
 	for {
 		if n := m.Places(); n != places {
-			// This node was renamed, and the leader may have registered it under its former name in
-			// the meantime.
+			// This node was renamed. Ask for an anti-entropy sync, because the leader may have
+			// registered the node under its former name in the meantime.
 			places = n
 			r.Replaced()
 		}

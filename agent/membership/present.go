@@ -12,8 +12,8 @@ import (
 // instances. In large clusters, agents wait several seconds before they register their instances.
 const expectFor = 10 * time.Second
 
-// joined records when this agent last found a live server after having none, and holds the agent's
-// registry.
+// joined records when this agent last found a live server after having none. It also holds the
+// agent's registered services, which the catalog may lack shortly after that time.
 type joined struct {
 	registry Registry
 	at       time.Time

@@ -16,8 +16,8 @@ func (c *Cluster) TellSuccessor(r gossip.Relative) {
 	}
 }
 
-// queueSuccessor passes the address from a [Cluster.TellSuccessor] event to
-// [Joiner.WatchRelatives]. Client agents ignore the event.
+// queueSuccessor handles a gossip event with the address of a server whose cluster was recovered
+// from this one. It passes the address to [Joiner.WatchRelatives]. Client agents ignore the event.
 func (c *Cluster) queueSuccessor(payload []byte) {
 	if at, err := netip.ParseAddrPort(string(payload)); err == nil && c.view != nil {
 		select {
@@ -27,8 +27,8 @@ func (c *Cluster) queueSuccessor(payload []byte) {
 	}
 }
 
-// WatchRelatives contacts each server that another server has reported with
-// [Cluster.TellSuccessor]. It runs on a server until ctx is canceled.
+// WatchRelatives contacts the servers of clusters that were recovered from this one, when another
+// server reports them with [Cluster.TellSuccessor]. It runs on a server until ctx is canceled.
 func (j *Joiner) WatchRelatives(ctx context.Context) error {
 	members := j.Inspector.Members
 	for {
@@ -36,7 +36,8 @@ func (j *Joiner) WatchRelatives(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case at := <-members.Cluster.successor:
-			// The join is rejected, but the pool records the other server as a [gossip.Relative].
+			// This join is expected to be rejected, because the other server belongs to another
+			// cluster. Its purpose is that the pool records that server as a [gossip.Relative].
 			_, _ = members.Join(ctx, []string{at.String()})
 		}
 	}

@@ -85,8 +85,8 @@ func (c *Cluster) FollowReplaced(ctx context.Context, r Registry) error {
 		case <-ctx.Done():
 			return nil
 		case <-gone:
-			// Watch the new state before syncing, so that a further replacement during the sync is
-			// not missed.
+			// Start to watch the new state before the sync, so that another restore during the sync
+			// is not missed.
 			gone = c.stateReplaced()
 		case <-c.replaced:
 		}

@@ -42,8 +42,8 @@ type ServerStats struct {
 	Memory *memory.Limit `json:",omitempty"`
 	// Data summarizes the server's data. It is sent only if another server asks for it.
 	Data *DataSummary `json:",omitempty"`
-	// Recovery is the information from which other servers decide conflicts after a disaster
-	// recovery. Releases up to 0.8 do not send it.
+	// Recovery holds the server's outages, uptime and changes of address, from which other servers
+	// decide whether they must stop after a disaster recovery. Releases up to 0.8 do not send it.
 	Recovery *recovery.Account `json:",omitempty"`
 	// Departing is true once the server has been asked to leave. Releases up to 0.8 do not send it.
 	Departing bool `json:",omitempty"`

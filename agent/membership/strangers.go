@@ -63,8 +63,8 @@ func (i *Inspector) MayAdd(ctx context.Context, id string) error {
 		return fmt.Errorf("cannot get its cluster ID: its server port at %s does not respond", i.Members.ServerAddress(id))
 	}
 	if i.Members.Cluster.predecessor() != "" {
-		// This cluster was created by a recovery. A server of the former cluster has the same
-		// voters but a different log, so common voters prove nothing.
+		// This cluster was created by a recovery. A server of the replaced cluster has the same
+		// voters but a different log, so common voters do not show that the server belongs here.
 		stats.Voters = nil
 	}
 	return checkBelongs(i.Members.Cluster.Text(), i.clusterServerIDs(), id, &stats)

@@ -25,7 +25,7 @@ type Versions struct {
 	Needs state.Needs
 	// Own overrides this server's protocol version if it is positive.
 	Own int
-	// Machine is nil on a client agent.
+	// Machine is this server's state machine. It is nil on a client agent.
 	Machine *state.Machine
 }
 
@@ -96,8 +96,8 @@ func (v *Versions) require(version int, strict bool) error {
 	if version <= state.ReleasedVersion {
 		return nil
 	}
-	// Trust the state if it shows that the upgrade has finished. Gossip cannot show the version of
-	// a server that has been down since this server started.
+	// Accept the version if the replicated state records that all servers support it. Gossip cannot
+	// show the version of a server that has been down since this server started.
 	if v.Machine != nil && version <= v.Machine.View().ProvenVersion() {
 		return nil
 	}
@@ -124,7 +124,8 @@ func (v *Versions) MayJoin(id string) error {
 
 // Outdated returns an error if a running server's protocol version is lower than the version
 // recorded in the log, for example after that server was downgraded. Such a server would apply
-// entries incorrectly.
+// entries incorrectly. The leader removes it from Raft, and the other servers refuse to vote for
+// it, to transfer leadership to it, and to send it the state for a repair.
 func (v *Versions) Outdated(id string) error {
 	m, _ := v.Members.Server(id)
 	if recorded := v.Machine.View().Protocol(); m.Status == gossip.Alive && id != v.Members.ID && logVersion(m) < recorded {
