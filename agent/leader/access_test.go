@@ -56,10 +56,10 @@ func TestTokens(t *testing.T) {
 		if commands := w.took(); len(commands) != 1 || may("short") || !may(root) {
 			t.Errorf("after a token expired there were %v", commands)
 		}
-		if !strings.Contains(w.logged(), "servers=s1") { // the members of this test have no tag
+		if !strings.Contains(w.logged(), "servers=s1") { // the members of this test do not announce that they enforce ACLs
 			t.Errorf("nothing tells of a server that lets everybody in: %s", w.logged())
 		}
-		if err == nil { // it was lost, say
+		if err == nil { // simulate the loss of the token
 			w.do(&acl.DeleteToken{Accessor: own.Accessor})
 		}
 		w.took()

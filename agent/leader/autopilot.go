@@ -49,8 +49,8 @@ type Autopilot struct {
 	disputed atomic.Bool
 	mu       sync.Mutex
 	stable   map[string]stability // guarded by mu
-	// met has the node IDs that were passed to Meet, across all leadership terms. It is guarded by
-	// mu.
+	// met holds the node IDs of current and former gossip members, which [Autopilot.Meet] records
+	// across all leadership terms. It is guarded by mu.
 	met map[string]bool
 }
 
@@ -199,7 +199,8 @@ func whyUnhealthy(h *ServerHealth, leader ServerStats, config state.AutopilotCon
 	case !h.Answered:
 		return "it does not respond to the leader"
 	case s.Full:
-		// The server keeps its vote, but can neither lead nor stand in for a server that fails.
+		// A server with a full disk is reported as unhealthy, but is not removed. It keeps its
+		// vote, but can neither lead nor stand in for a server that fails.
 		return "its disk is full"
 	case h.Voter && s.Fresh != "": // otherwise it would count toward the failure tolerance
 		return "it has lost its Raft state, and its vote does not count"

@@ -23,7 +23,7 @@ import (
 // servers is a fake Raft configuration, with the status that each server reports.
 type servers struct {
 	mu       sync.Mutex
-	voters   map[string]bool // by ID; false follows without a vote
+	voters   map[string]bool // by ID; false for a non-voter
 	stats    map[string]ServerStats
 	admitted []string
 	forced   []string
@@ -207,7 +207,7 @@ func TestNewServerVotesOnceItIsStable(t *testing.T) {
 		if got := s.took(); !slices.Equal(got, []string{"follow s4"}) {
 			t.Fatalf("it was added by %v", got)
 		}
-		time.Sleep(30 * time.Second) // it is too far behind
+		time.Sleep(30 * time.Second) // the server lags too far behind to be promoted
 		if got := s.took(); len(got) > 0 {
 			t.Errorf("a server that is behind led to %v", got)
 		}
@@ -444,7 +444,8 @@ func TestAVoterNeverMetIsWaitedFor(t *testing.T) {
 
 func TestVotersDoNotChangeDuringADispute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// Without s4 and s5, the leader's state would have a quorum.
+		// s3 has another state than the leader, and s4 and s5 report none. If Autopilot removed
+		// those two, the leader's state would have a quorum.
 		hashes := map[string]mvcc.Sum{"s1": {Lo: 1}, "s2": {Lo: 1}, "s3": {Lo: 2}}
 		s := &servers{voters: map[string]bool{"s1": true, "s2": true, "s3": true, "s4": true, "s5": true, "s6": false}}
 		d := newWorld(t).deps()

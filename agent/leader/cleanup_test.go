@@ -9,8 +9,8 @@ import (
 )
 
 func TestCleanupLimits(t *testing.T) {
-	// Each byte is a server, the leader first: alive (a), failed (f), failed in gossip but
-	// responding (r), or alive but not in the Raft configuration (o).
+	// Each letter of a test case describes one server, starting with the leader: alive (a), failed
+	// (f), failed in gossip but responding (r), or alive but not in the Raft configuration (o).
 	for _, c := range []struct {
 		name, servers string
 		expectsNine   int // the number of the server with that bootstrap_expect

@@ -22,8 +22,9 @@ const (
 	// MaxReach is the largest number of members in one call of [Deps].Reach.
 	MaxReach = maxSuspects + sampleSize
 
-	// maxSuspects is the maximum number of failures that one round confirms. confirmInterval is the
-	// pause before the next round, while unconfirmed members remain.
+	// maxSuspects is the maximum number of failed members that the servers ping in one round, to
+	// confirm their failures. confirmInterval is the pause before the next round, while unconfirmed
+	// members remain.
 	maxSuspects     = 512
 	confirmInterval = 250 * time.Millisecond
 	// sampleSize is the number of client agents that each round pings to estimate how many the
@@ -48,10 +49,11 @@ func (d *Deps) isPassing(node string) bool {
 	return slices.ContainsFunc(checks, func(c *health.Check) bool { return c.ID == health.SerfHealth && c.Status == health.Passing })
 }
 
-// confirm pings the suspects from all servers, and returns updates for the suspects that do not
-// respond. While the servers themselves seem to be cut off, it holds back the failures of client
-// agents. That does not apply to an agent that has announced its stop, because its silence is
-// expected.
+// confirm has all servers ping the suspects, which are the members that gossip reports as failed.
+// It returns catalog updates for the suspects that do not respond. While the servers themselves
+// seem to be cut off, it holds back the failures of client agents. That does not apply to an agent
+// that has announced its stop, because its silence is expected. A suspect that responds stays
+// healthy, and is pinged again until gossip reports it as alive or it stops responding.
 func (d *Deps) confirm(ctx context.Context, suspects, all []gossip.Member) (failed []memberUpdate) {
 	if len(suspects) == 0 {
 		if time.Since(d.isolation.began) < isolationGrace {
@@ -108,7 +110,8 @@ func (d *Deps) withoutRejoined(ctx context.Context, failed []memberUpdate) []mem
 
 // sampleClients returns the names of up to sampleSize random client agents whose nodes are healthy
 // in the catalog. The leader pings this sample because gossip detects failures one at a time, so
-// the first failure does not show whether all agents are unreachable.
+// the first failure does not show whether all agents are unreachable. Agents that have announced
+// their stop are left out, because their silence says nothing about the servers' network.
 func (d *Deps) sampleClients(all []gossip.Member) (names []string) {
 	for _, i := range rand.Perm(len(all)) {
 		m := &all[i]
@@ -124,21 +127,23 @@ func (d *Deps) sampleClients(all []gossip.Member) (names []string) {
 
 // isolation is a period in which the servers reach fewer than half of the client agents.
 type isolation struct {
-	// began is when isolationGrace started. seen is the time of the last round in which the servers
-	// were isolated.
+	// began is when the leader began to wait for isolationGrace. seen is the time of the last round
+	// of pings in which most client agents did not respond.
 	began, seen time.Time
 	lastRound   bool
-	// blackout is the time of the first round of this period in which nearly all client agents were
-	// unresponsive, or zero.
+	// blackout is the time of the first round of pings in this period in which nearly all client
+	// agents were unresponsive, or zero if there was none.
 	blackout time.Time
 }
 
-// noteIsolation records that lost of the asked client agents did not respond in this round. It
-// returns true if the failures of client agents must not be written yet.
+// noteIsolation records the result of pinging a sample of client agents: asked is the size of the
+// sample, and lost is how many did not respond. It returns true if the failures of client agents
+// must not be written to the catalog yet.
 func (d *Deps) noteIsolation(lost, asked int) bool {
 	now, i := time.Now(), &d.isolation
-	// Confirm no failure in the round after an isolated one. The network may have recovered after
-	// the last ping to a suspect, but in time for the pings to the sample.
+	// Confirm no failure if most client agents were unreachable in the previous round of pings. The
+	// network may have recovered during this round: too late for the pings to a failed member, but
+	// in time for the pings to the sample of agents.
 	suspectIsolation := i.lastRound
 	// Isolation begins when more than half of the sample is unresponsive, and continues while more
 	// than two fifths are. The lower second threshold keeps sampling noise from ending the wait
@@ -155,13 +160,15 @@ func (d *Deps) noteIsolation(lost, asked int) bool {
 	if lost >= minLost && 100*lost >= blackoutPercent*asked {
 		d.noteBlackout(now)
 	}
-	// After a blackout, wait for the whole isolationGrace even if most agents respond again. An
-	// agent counts as unresponsive until it has rejoined, and the last one needs that time too.
+	// If nearly all client agents were unreachable (a blackout), wait for the whole isolationGrace
+	// even if most agents respond again. An agent counts as unresponsive until it has rejoined, and
+	// the last one needs that time too.
 	return (suspectIsolation || !i.blackout.IsZero()) && now.Sub(i.began) < isolationGrace
 }
 
-// noteBlackout restarts isolationGrace, so that it does not expire during a blackout. Once the
-// blackout has lasted for blackoutLimit, it ends the wait instead.
+// noteBlackout is called while nearly all client agents are unresponsive. It restarts the wait of
+// isolationGrace, so that no agent is marked as failed meanwhile. Once that situation has lasted
+// for blackoutLimit, it ends the wait instead.
 func (d *Deps) noteBlackout(now time.Time) {
 	i := &d.isolation
 	if i.blackout.IsZero() {

@@ -19,9 +19,9 @@ func TestFailuresAreConfirmed(t *testing.T) {
 	for name, c := range map[string]struct {
 		clients, silent int
 		crashed         bool
-		stopped         int           // the last silent ones have announced their stop
-		outage          time.Duration // zero is forever
-		dead            int           // stay silent after the outage
+		stopped         int           // how many of the silent agents, counted from the end, have announced their stop
+		outage          time.Duration // how long the agents are silent; zero means forever
+		dead            int           // how many agents stay silent after the outage
 		failsAfter      time.Duration
 	}{
 		"hearsay":                   {clients: 12, failsAfter: never},

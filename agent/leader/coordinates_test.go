@@ -44,7 +44,7 @@ func TestCoordinatesAreWritten(t *testing.T) {
 		for i, step := range []struct {
 			change func()
 			after  time.Duration
-			want   int // coordinates that are written
+			want   int // the expected number of coordinates written
 		}{
 			{func() { found["n1"], found["n2"], found["n3"], found["nobody"] = 0.01, 0.02, 0, 1 }, time.Minute, 0},
 			{func() { old = false }, time.Minute, 2},

@@ -76,9 +76,9 @@ func (d *Deps) expireKeys(ctx context.Context) {
 	}, func(lives []kv.Life) error { return d.Apply(ctx, &kv.Expire{Lives: lives}) })
 }
 
-// expireDelays ends lock delays. A delay with a Length is timed by the leader. A delay without one
-// ends by itself when the state's time reaches Until, so it needs a command only if a clock was set
-// back.
+// expireDelays ends lock delays, which keep a key from being locked just after its holder's session
+// has ended. A delay with a Length is timed by the leader. A delay without one ends by itself when
+// the state's time reaches Until, so it needs a command only if a clock was set back.
 func (d *Deps) expireDelays(ctx context.Context) {
 	lapsed := func(delay kv.Delay) bool {
 		return delay.Length == 0 && delay.Until <= max(d.View().At, d.Now().UnixMilli())

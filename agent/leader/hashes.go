@@ -11,7 +11,8 @@ import (
 
 // writeHashes periodically appends to the Raft log the state hash on which a quorum of voters
 // agrees. A server with a different hash, which may be the leader, then stops serving and repairs
-// its state.
+// its state. If the voters disagree and no quorum agrees on a hash, no hash is written, and all
+// servers are reported as unhealthy.
 func (d *Deps) writeHashes(ctx context.Context) {
 	if d.MayPropose == nil {
 		return
@@ -79,7 +80,7 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 	return decided, dissent
 }
 
-// inDispute reports whether the servers have different states. Autopilot must not change the voters
+// inDispute reports whether the servers' state hashes differ. Autopilot must not change the voters
 // then, because that could give the wrong state a quorum, or cause a tie. inDispute polls the
 // servers again, because the last poll may be old, or may have been made by another leader.
 func (d *Deps) inDispute(ctx context.Context) bool {

@@ -13,8 +13,8 @@ import (
 )
 
 func TestPrevailingHash(t *testing.T) {
-	// Each byte is the hash of a voter, the leader first. A question mark does not respond, and an
-	// uppercase letter has no vote.
+	// Each letter of a key is the state hash of one server, starting with the leader. A question
+	// mark stands for a server that does not respond, and an uppercase letter for a non-voter.
 	for hashes, want := range map[string]byte{
 		"a": 'a', "aaa": 'a', "aa?": 'a', "aab": 'a', "abb": 'b', "abbb?": 'b', "aBbb": 'b',
 		"ab": 0, "abc": 0, "abbcd": 0, "ab?": 0, "a??": 0, "aabb?": 0, "a??B": 0,
@@ -71,7 +71,8 @@ func TestUnchangedHashIsLoggedOnlyAfterDissent(t *testing.T) {
 
 func TestHashIsLoggedOnceNothingPreventsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// One obstacle applies in each round.
+		// In each of the first three rounds, something else keeps the leader from logging the hash.
+		// These constants number the rounds.
 		const diverged, oldServer, writeFails, none = 1, 2, 3, 4
 		began := time.Now()
 		round := func() int64 { return int64(time.Since(began) / HashInterval) }
@@ -114,7 +115,7 @@ func TestDisputeLastsUntilAQuorumAgrees(t *testing.T) {
 	}{
 		{"a??", false},
 		{"ab?", true},
-		{"a??", true}, // the absence of the other state decides nothing
+		{"a??", true}, // the dispute remains while the dissenting servers do not respond
 		{"a?a", false},
 		{"aba", true}, // until the server has repaired its state
 		{"aaa", false},

@@ -64,8 +64,9 @@ const (
 	// reconcileChunk is the number of members that one goroutine reconciles. Concurrent writes
 	// share a Raft commit.
 	reconcileChunk = 128
-	// pausePerChunk sets the minimum pause between two passes over the members. The pause is that
-	// long for every reconcileChunk members.
+	// pausePerChunk sets the minimum pause between two reconciliations of the catalog with the
+	// gossip members. The pause is pausePerChunk for every reconcileChunk members, so it grows with
+	// the pool.
 	pausePerChunk = 10 * time.Millisecond
 )
 
@@ -115,8 +116,8 @@ type Deps struct {
 	Autopilot *Autopilot
 	// Leaving is closed once this server is about to leave the cluster. It may be nil.
 	Leaving <-chan struct{}
-	// Initial is the Autopilot configuration from the configuration files. It applies until the
-	// state has one.
+	// Initial is the Autopilot configuration from the configuration files. It applies until an
+	// Autopilot configuration is stored in the replicated state.
 	Initial state.AutopilotConfig
 	// Stats fetches a server's status. Admit tells a server that started without Raft state that it
 	// has caught up, and may vote. nonce is that server's [ServerStats.Fresh].
@@ -163,7 +164,7 @@ type Deps struct {
 	Room func() int64
 	Etcd Etcd
 
-	// Access is nil if ACLs are disabled.
+	// Access holds the dependencies of the ACL tasks. It is nil if ACLs are disabled.
 	Access *Access
 
 	// Took records the time since began in the named metric. It may be nil.
@@ -186,8 +187,8 @@ func (d *Deps) measure(metric string, began time.Time) {
 	}
 }
 
-// pastOrphanGrace reports whether this leadership term has lasted for [OrphanGrace], so that all
-// running agents should have rejoined.
+// pastOrphanGrace reports whether this server has been the leader for at least [OrphanGrace], by
+// which time all running agents should have rejoined the gossip pool.
 func (d *Deps) pastOrphanGrace() bool { return time.Since(d.began) >= OrphanGrace }
 
 // Run runs all leader tasks until ctx is canceled, and returns once they have stopped.

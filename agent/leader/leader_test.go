@@ -30,7 +30,7 @@ type world struct {
 	t       *testing.T
 	machine *state.Machine
 
-	mu       sync.Mutex // guards all below
+	mu       sync.Mutex // guards all following fields
 	watchers []chan struct{}
 	members  []gossip.Member
 	self     catalog.Node
@@ -339,7 +339,7 @@ func TestMembersComeAndGo(t *testing.T) {
 			t.Errorf("the server stands as %+v", s2)
 		}
 
-		// What the member's own agent writes stays as it is.
+		// The leader must not overwrite what the member's own agent has written to its node.
 		own := *c1.Node
 		own.Meta = map[string]string{"own": "1"}
 		r := &health.Register{Registration: catalog.Registration{Node: own, Service: &catalog.Service{ID: "web", Name: "web"}}}
@@ -442,7 +442,8 @@ func TestLeaderNeverRemovesItself(t *testing.T) {
 		if w.node("s1") == nil {
 			t.Error("it removed itself as a member that left")
 		}
-		// Members are never without the leader, but a gap must not cost its node.
+		// A real member list always includes the leader. Even with an empty list, the leader must
+		// not remove its own node.
 		w.change()
 		if w.node("s1") == nil {
 			t.Error("it removed itself as a node without a member")
@@ -660,7 +661,8 @@ func TestNamesInCapitalLettersAreOneNode(t *testing.T) {
 		if n := w.node("c1"); n == nil || n.Node.ID != one.ID || n.Node.Name != "c1" {
 			t.Errorf("the node is %+v", n)
 		}
-		// One that left by the name takes nothing from the one that lives.
+		// When one of the two members leaves, the node must go to the live member, instead of being
+		// removed.
 		one.Status = gossip.Left
 		w.change(member("s1", gossip.RoleServer, gossip.Alive), one, other)
 		if n := w.node("c1"); n == nil || n.Node.ID != other.ID {

@@ -18,7 +18,7 @@ func TestKeysLiveAsLongAsTheyWereGiven(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		story func(w *world)
-		ends  bool // after another 10 s
+		ends  bool // whether the key must expire after another 10 s
 	}{
 		{"written once", func(*world) {}, true},
 		{"written again", func(w *world) { time.Sleep(life - time.Second); w.do(write("short", "x", life)) }, true},

@@ -21,9 +21,9 @@ func (d *Deps) removeOrphans(ctx context.Context, members map[string]bool) error
 	if view.Line() != d.epoch {
 		d.epoch, d.restoredAt = view.Line(), time.Now()
 	}
-	// After a restore or a recovery, even a member that was seen in this term gets OrphanGrace. New
-	// servers drop a client agent from the pool until it has left its former cluster, and removing
-	// its node would delete the restored instances.
+	// After a restore or a recovery, keep the node of a missing agent for OrphanGrace, even if this
+	// leader has seen the agent before. The new servers drop a client agent from the pool until it
+	// has left its former cluster, and removing its node would delete the restored instances.
 	restored := !d.restoredAt.IsZero() || view.Predecessor() != ""
 	checks, _ := view.Health.StateChecks(view.Catalog, &health.StateChecks{State: health.AnyState}, nil)
 	for _, c := range checks {

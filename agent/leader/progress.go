@@ -4,16 +4,18 @@ import "fmt"
 
 // progress records how far one server had replicated and applied the log in one Autopilot round.
 type progress struct {
-	// acknowledged is the last log index that the server has acknowledged, and offered is the
-	// leader's last index. applied and committed are the server's own applied and commit indexes.
+	// acknowledged is the last log index that the server has acknowledged, and offered is the last
+	// index that the leader's log had at that time. applied and committed are the server's own
+	// applied and commit indexes.
 	acknowledged, offered uint64
 	applied, committed    uint64
 	trouble               string
 }
 
 // findStuck returns, by server ID, the reason why each server is stuck or has diverged, or "" if it
-// is not. It logs a server that becomes stuck. It compares each server's progress with the previous
-// round, because a long log proves nothing: that log may conflict with the leader's.
+// is not. It logs a server that becomes stuck. A server is stuck if entries were waiting in the
+// previous round, and it has acknowledged or applied none since. The length of a server's log would
+// prove nothing, because that log may conflict with the leader's.
 func (d *Deps) findStuck(stats map[string]ServerStats) map[string]string {
 	var acknowledged map[string]uint64
 	if d.Acknowledged != nil {

@@ -128,7 +128,8 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 	return len(suspects) + len(returning) - len(confirmed), errors.Join(errs...)
 }
 
-// memberUpdate is the reconciliation of one member.
+// memberUpdate is a gossip member whose catalog node is to be updated, with the result of that
+// update.
 type memberUpdate struct {
 	member gossip.Member
 	known  bool // false if the catalog had lost the member's node
@@ -148,7 +149,8 @@ func (d *Deps) applyUpdates(ctx context.Context, updates []memberUpdate) {
 	group.Wait()
 }
 
-// meet calls [Autopilot.Meet], if there is an Autopilot.
+// meet tells Autopilot, if there is one, that a node ID belongs to a current or former gossip
+// member; see [Autopilot.Meet].
 func (d *Deps) meet(id string) {
 	if d.Autopilot != nil {
 		d.Autopilot.Meet(id)
@@ -209,12 +211,14 @@ func (d *Deps) releaseName(ctx context.Context, m *gossip.Member) error {
 			return fmt.Errorf("the members %q (id %s at %s) and %q (id %s at %s) have the same name in the catalog: rename one of them with -node",
 				other.Name, other.ID, other.Addr, m.Name, m.ID, m.Addr)
 		default:
-			// The node's agent now runs under another name, and registers its services there.
+			// The agent that had this name is alive under a new name, and registers its services
+			// under that name. The old node is therefore obsolete.
 			return d.Apply(ctx, &catalog.Deregister{Node: n.Name})
 		}
 	}
-	// The old ID has been replaced by m. Record that, so that Autopilot need not wait for the old
-	// server to return, even if another server was the leader when it disappeared.
+	// The member m has replaced the node with the ID n.ID. Record that ID as a former member, so
+	// that Autopilot need not wait for the old server to return, even if another server was the
+	// leader when it disappeared.
 	d.meet(n.ID)
 	gone := *m
 	gone.ID = n.ID
@@ -230,8 +234,8 @@ func (d *Deps) memberFailed(ctx context.Context, m *gossip.Member) error {
 	return d.write(ctx, m, nil, liveness(m.Name, health.Critical, health.SerfFailed))
 }
 
-// write registers a member's node, its serfHealth check alive, and service unless that is nil. It
-// proposes nothing if the catalog already has all of them.
+// write registers a member's node with the serfHealth check in the parameter alive, and with
+// service unless that is nil. It proposes nothing if the catalog already has all of them.
 func (d *Deps) write(ctx context.Context, m *gossip.Member, service *catalog.Service, alive health.Check) error {
 	r := &health.Register{
 		Registration: catalog.Registration{Node: d.nodeOf(m), Service: service},
@@ -266,8 +270,8 @@ func (d *Deps) memberLeft(ctx context.Context, m *gossip.Member) error {
 // nodeOf returns the catalog node for a member. For the leader itself, that is the complete node.
 // For other members, it has only the ID, name and address that gossip provides.
 func (d *Deps) nodeOf(m *gossip.Member) catalog.Node {
-	// If the ID differs, m is an earlier node with the leader's name, which a restored snapshot can
-	// contain.
+	// Use the leader's own node only if the ID matches too. A member with the leader's name and
+	// another ID stands for an earlier node, which a restored snapshot can contain.
 	if self := d.Self(); catalog.SameName(m.Name, self.Name) && (m.ID == "" || strings.EqualFold(m.ID, self.ID)) {
 		return self
 	}

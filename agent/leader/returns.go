@@ -18,7 +18,8 @@ func (d *Deps) isReturning(m *gossip.Member) bool {
 
 // awaitsSync reports whether a member's node must stay failed because the member has
 // [gossip.UnsyncedTag]. The catalog may then hold outdated results of the node's checks. Agents up
-// to release 0.11 never set the tag, and those of 0.12 set it only after a start.
+// to release 0.11 never set the tag, and those of 0.12 set it only after a start. The rule also
+// applies to the leader's own node.
 func (d *Deps) awaitsSync(m *gossip.Member) bool {
 	return m.Tags[gossip.UnsyncedTag] != "" && d.hasLiveness(m.Name) && !d.isPassing(m.Name)
 }
@@ -38,8 +39,10 @@ func (d *Deps) readmit(ctx context.Context, returning []gossip.Member) (back []m
 			members.Go(func() {
 				responds := reached[m.Name] || (d.Listens != nil && d.Listens(m.Name))
 				if responds && d.Verify != nil {
-					// The response may come from a restarted process that has not synced yet, while
-					// m still has the tags of the previous process.
+					// Make sure that m describes the running process. A server that has just
+					// started can learn the tags of a process that has since crashed and restarted.
+					// Those tags lack gossip.UnsyncedTag, so the node would return with outdated
+					// check results.
 					responds = d.Verify(&m)
 				}
 				if responds {

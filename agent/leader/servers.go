@@ -33,7 +33,8 @@ func (d *Deps) watchServers(ctx context.Context) {
 	if d.Raft == nil {
 		return
 	}
-	// These maps have the last logged reason for each server that may not be added or removed yet.
+	// These maps hold the reason that was last logged for each server that cannot be added
+	// (rejected) or removed (waiting) yet, so that a reason is not logged twice.
 	rejected, waiting := map[string]string{}, map[string]string{}
 	d.onChange(ctx, "cannot reconcile the Raft configuration with the gossip members", func() (time.Duration, error) {
 		err := errors.Join(d.addServers(ctx, rejected), d.removeServers(ctx, waiting))

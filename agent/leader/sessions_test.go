@@ -68,7 +68,7 @@ func TestSessionsEndAfterTwiceTheirTime(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		story func(e *expiring)
-		lasts time.Duration // from then on
+		lasts time.Duration // how long the session must last from then on
 	}{
 		{"never renewed", func(*expiring) {}, 20 * time.Second},
 		{"renewed for an hour", func(e *expiring) {
