@@ -56,8 +56,8 @@ func every(ctx context.Context, interval time.Duration, do func(context.Context)
 	}
 }
 
-// poll polls the disk. It acts only on the second consecutive full reading, because writes in
-// progress are counted and can inflate a single reading.
+// poll checks whether the disk is full. It acts only on the second consecutive full reading,
+// because a reading includes the writes in progress, and so can briefly be too high.
 func (m *diskMonitor) poll(ctx context.Context) {
 	why := m.full()
 	again := m.wasFull

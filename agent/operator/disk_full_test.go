@@ -20,11 +20,11 @@ func TestFullLeaderHandsOver(t *testing.T) {
 	}
 	fresh := leader.ServerStats{LastIndex: 99, Fresh: "nonce"}
 	for name, c := range map[string]struct {
-		looks  []bool // whether the disk is full
+		looks  []bool // whether the disk is full, at each poll
 		leads  bool
-		others map[string]leader.ServerStats // who is not there does not answer
+		others map[string]leader.ServerStats // a server without an entry does not respond
 		fails  error
-		want   []string // to whom it was given
+		want   []string // the servers to which leadership must be transferred
 		said   string
 	}{
 		"one with room":       {[]bool{true, true}, true, map[string]leader.ServerStats{"b": stats(7, true), "c": stats(5, false)}, nil, []string{"c"}, "transferred leadership"},

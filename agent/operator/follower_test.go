@@ -118,7 +118,7 @@ func newFollower(t *testing.T, query func(ctx context.Context, query []byte, eac
 				t.Error(err)
 			}
 		}
-		time.Sleep(2 * time.Minute) // of the test's own time: until what was under way has ended
+		time.Sleep(2 * time.Minute) // in virtual time; lets pending dials and requests end
 		synctest.Wait()
 	}
 }

@@ -27,7 +27,7 @@ func (c slowCaller) Query(_ context.Context, to string, _ *rpc.QueryRequest, eac
 // An operation that changes the Raft membership or the leader is sent to only one server, however
 // slow that server is. A slow read is also sent to a second server.
 func TestClientAgentOperatesOnce(t *testing.T) {
-	const slow = 1500 * time.Millisecond // after a second, another server is asked, too
+	const slow = 1500 * time.Millisecond // longer than the second after which a read also goes to another server
 	synctest.Test(t, func(t *testing.T) {
 		caller := slowCaller{asked: make(chan string, 9), takes: slow}
 		o := &Operator{Servers: newServers("c", caller)}

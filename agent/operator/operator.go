@@ -94,8 +94,8 @@ func (o *Operator) SetAutopilot(ctx context.Context, w mvcc.WriteOptions, c api.
 	return r.OK, err
 }
 
-// warnOfQuorum logs a warning if MinQuorum exceeds the number of voters. The value may anticipate
-// servers that have yet to join, but until they do, no failed server is removed.
+// warnOfQuorum logs a warning if MinQuorum exceeds the number of voters. The operator may be
+// expecting more servers to join, but until they do, Autopilot removes no failed server.
 func (o *Operator) warnOfQuorum(ctx context.Context, least uint) {
 	if least <= 1 {
 		return

@@ -20,8 +20,8 @@ func TestRelayOfOperations(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		err    error
-		change mvcc.Code // of the error of what changes something; zero is success at the second try
-		tells  mvcc.Code // the same of what only tells
+		change mvcc.Code // the error code for an operation that changes something; zero if a retry succeeds
+		tells  mvcc.Code // the same for an operation that only reads
 	}{
 		{"no leader", &mvcc.Error{Code: mvcc.NoLeader}, 0, 0},
 		{"not ready", &mvcc.Error{Code: mvcc.NotReady}, 0, 0},
@@ -74,7 +74,7 @@ func TestRelayEndsWithTheLeader(t *testing.T) {
 		defer stop()
 		done := make(chan error)
 		go func() { done <- follower.RemovePeer(t.Context(), "", api.PeerName{ID: "x"}) }()
-		time.Sleep(time.Minute) // of the test's own time
+		time.Sleep(time.Minute) // in virtual time
 		select {
 		case err := <-done:
 			t.Fatalf("it ended while the leader led: %v", err)

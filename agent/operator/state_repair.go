@@ -69,7 +69,8 @@ func (s *Server) RepairState(ctx context.Context) error {
 func (r *repairer) step(ctx context.Context) {
 	if found := r.mismatch(); found != nil {
 		if found != r.logged {
-			// The next steps can take long, and would stall the cluster if this server is the leader.
+			// Give up leadership first. The next steps of the repair can take long, and would stall
+			// the cluster if this server were the leader.
 			if !r.alone() {
 				_ = r.stepDown(ctx) // adopt tries again, and reports a failure
 			}
@@ -82,7 +83,9 @@ func (r *repairer) step(ctx context.Context) {
 			r.keep()
 		}
 		if r.alone() {
-			// There is no other state to repair from, so rejecting requests forever is pointless.
+			// This server is the only voter, so there is no other state to repair from. Log the
+			// mismatch and keep serving, because rejecting reads would prevent the operator from
+			// saving a backup.
 			if r.accept(found) {
 				r.log.Error(PhraseGoesOn, "index", found.Index, "own_hash", found.Have.String(), "former_hash", found.Want.String(),
 					"detail", "the state hash does not match, and there is no other voter to repair it from; compare the data with your latest snapshot, and restore that if data is missing")
@@ -101,7 +104,8 @@ func (r *repairer) step(ctx context.Context) {
 	if !r.unsaved || time.Now().Before(r.nextSave) {
 		return
 	}
-	// Until the fetched state is saved, a restart would bring back the diverged state.
+	// Save the leader's state to disk. Until it is saved, a restart would bring back the diverged
+	// state.
 	if err := r.save(ctx); err != nil {
 		r.pause = backoff.Next(r.pause, repairRepeat)
 		r.nextSave = time.Now().Add(r.pause)
@@ -135,8 +139,8 @@ func (r *repairer) logFailure(what string, err error) {
 	}
 }
 
-// keepDiverged saves this server's state before it is replaced, because it may be the only correct
-// one. A failure does not delay the repair.
+// keepDiverged saves this server's state before it is replaced, because the diverged state may turn
+// out to be the only correct one. A failure does not delay the repair.
 func (s *Server) keepDiverged() {
 	if s.SaveDiverged == nil {
 		return
@@ -175,8 +179,8 @@ func (s *Server) Check() *state.CheckHash {
 	return s.Replica.Machine.Check()
 }
 
-// adopt replaces this server's state with the leader's. If held is set, this server stops applying
-// log entries until the state has arrived.
+// adopt replaces this server's state with the leader's. If the parameter held is set, this server
+// stops applying log entries until the state has arrived.
 func (s *Server) adopt(ctx context.Context, held bool) error {
 	ctx, cancel := context.WithTimeout(ctx, adoptLimit)
 	defer cancel()

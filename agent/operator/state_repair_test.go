@@ -71,7 +71,8 @@ func TestStateThatWasTakenOverIsSaved(t *testing.T) {
 	})
 }
 
-// A server that is alone accepts its own diverged state.
+// Only the sole voter of a cluster counts as alone. That matters because such a server keeps its
+// own state after a hash mismatch, instead of repairing it.
 func TestOnlyTheSoleVoterIsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		follower, node, stop := newFollower(t, nil)
