@@ -123,7 +123,7 @@ func TestRestoreBeginsOnce(t *testing.T) {
 	broken := errors.New("the connection broke")
 	for _, c := range []struct {
 		name     string
-		call     byte // that fails the first time
+		call     byte // the RPC method that fails on its first call
 		err      error
 		code     mvcc.Code
 		restores int
@@ -144,7 +144,7 @@ func TestRestoreBeginsOnce(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				content := bytes.Repeat([]byte("x"), peer.PieceSize+1)
 				leader, failed, restores := "a", false, 0
-				sent := map[string]int{} // to each server, by token
+				sent := map[string]int{} // the bytes sent to each server, by upload ID
 				a := newClient(func(_ context.Context, to string, query []byte, each func(rpc.Reply) error) error {
 					if query[0] == c.call && !failed {
 						failed, leader = true, "b"

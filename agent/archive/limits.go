@@ -31,15 +31,15 @@ const (
 	maxDescriptionBytes = 256
 	// partBytes is the size of the log entries that carry a restored state.
 	partBytes = 1 << 20
-	// largeStateBytes is the state size from which a restore returns freed memory to the operating
-	// system before it loads the state again.
+	// largeStateBytes is the state size from which a restore calls debug.FreeOSMemory. A restore
+	// loads the state twice, and returns the first copy's memory before it loads the second.
 	largeStateBytes = 16 << 20
-	// abandonedInterval is how often the leader checks for leftover parts of an interrupted
-	// restore.
+	// abandonedInterval is how often the leader checks whether the state still holds parts of a
+	// snapshot whose restore was interrupted.
 	abandonedInterval = 5 * time.Second
-	// restoreRoom is the margin for log entries that are written while a state is prepared for a
-	// restore outside the log. The restored state's index must exceed all those entries, so it is
-	// raised by restoreRoom for each restoreRoomBytes of state.
+	// restoreRoom is the number of indexes that a restore skips for each restoreRoomBytes of state,
+	// if the restore bypasses the Raft log. Clients keep writing while such a restore is prepared,
+	// and the restored state's index must exceed the indexes of all those writes.
 	restoreRoom      = 1 << 16
 	restoreRoomBytes = 16 << 20
 )

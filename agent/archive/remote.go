@@ -12,7 +12,8 @@ import (
 // restoreRemote uploads a snapshot to the leader of another datacenter, which restores it.
 func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, options request) (response []byte, err error) {
 	o := mvcc.ReadOptions{Datacenter: dc, Token: mvcc.TokenOf(ctx)}
-	// This first call only checks the caller's permission, before the snapshot uses any disk space.
+	// This first call only checks that the caller may restore snapshots, so that an unauthorized
+	// caller's snapshot never uses disk space.
 	if _, err := a.Remote.Call(ctx, o, method.RestoreTarget, "", nil); err != nil {
 		return nil, err
 	}

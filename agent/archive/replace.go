@@ -76,15 +76,17 @@ func (w partWriter) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-// announce tells all agents to sync their registrations. It is also called after a restore has
-// returned an error, because that restore may still take effect.
+// announce tells all agents to sync their registrations, because a restore may have removed some
+// from the catalog. It is also called after a restore has returned an error, because that restore
+// may still take effect.
 func (a *Archiver) announce() {
 	if err := a.Replaced(); err != nil {
 		a.Logger.Warn("cannot notify agents of the snapshot restore; their newer registrations return with the next anti-entropy sync", "error", err)
 	}
 }
 
-// DiscardAbandoned is a leader task that frees the parts of interrupted restores.
+// DiscardAbandoned is a leader task. It deletes the parts of a snapshot that an interrupted restore
+// has left in the replicated state.
 func (a *Archiver) DiscardAbandoned(ctx context.Context) {
 	tick := time.NewTicker(abandonedInterval)
 	defer tick.Stop()

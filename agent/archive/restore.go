@@ -46,7 +46,7 @@ func (a *Archiver) DryRun(ctx context.Context, dc string, r io.Reader, o api.Res
 	return a.submit(ctx, dc, r, request{RestoreOptions: o, dryRun: true})
 }
 
-// request is a restore or its dry run.
+// request holds the options of a snapshot restore, or of a dry run of one.
 type request struct {
 	api.RestoreOptions
 	dryRun bool

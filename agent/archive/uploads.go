@@ -120,8 +120,8 @@ func (it *upload) write(tempFile func() (*os.File, error), piece []byte) (int64,
 // other agents that nothing was restored.
 var errNoUpload = &mvcc.Error{Code: mvcc.Unknown, Text: "the snapshot upload is unknown or has expired"}
 
-// claim removes an upload from the open set and returns it, or nil if it is unknown. The caller
-// becomes its sole owner and must release it.
+// claim removes an upload from the uploads in progress and returns it, or nil if it is unknown. The
+// caller becomes its sole owner and must release it.
 func (u *uploads) claim(token string) *upload {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -134,7 +134,7 @@ func (u *uploads) claim(token string) *upload {
 	return it
 }
 
-// drop discards an upload unless it has been claimed.
+// drop discards an upload, unless a restore has already taken it with [uploads.claim].
 func (u *uploads) drop(token string, it *upload) {
 	u.mu.Lock()
 	mine := u.open[token] == it
@@ -148,7 +148,8 @@ func (u *uploads) drop(token string, it *upload) {
 	}
 }
 
-// release frees the file and the quota of an upload that has been removed from the open set.
+// release frees the temporary file of an upload, and subtracts the upload from the totals that
+// limit further uploads. The caller must have removed it from the uploads in progress.
 func (u *uploads) release(it *upload) {
 	it.mu.Lock()
 	it.gone = true
