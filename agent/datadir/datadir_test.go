@@ -215,7 +215,7 @@ func TestNodeID(t *testing.T) {
 		files      map[string]string
 		configured string
 		want       string // the ID, "new", or the text of the error
-		kept       string // what the file holds afterwards
+		kept       string // the expected content of the node ID file afterwards
 	}{
 		{name: "a first start", want: "new", kept: "the same"},
 		{name: "a later start", files: map[string]string{"node-id": uuidA}, want: uuidA, kept: uuidA},

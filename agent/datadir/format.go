@@ -19,8 +19,9 @@ const (
 	serverFormat = "muster 2\n"
 )
 
-// sharedFormat marks a directory that was taken over from a Consul client. Earlier versions
-// reject it, because they would use Consul's gossip keys.
+// sharedFormat is the content of the format file in a data directory that was taken over from a
+// Consul client. Earlier Muster releases reject this format. Without that, they would use the
+// gossip keys that Consul has left in the directory.
 const sharedFormat = "muster 1 consul-client\n"
 
 const consulAdvice = `only a client agent can take over a Consul client's directory. ` +

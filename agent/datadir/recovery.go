@@ -40,8 +40,12 @@ func CheckRecovery(path string) error {
 	return nil
 }
 
-// PrepareRecovery atomically creates or replaces the [RecoveryFile] of a directory that passes [CheckRecovery].
-// If root calls it, the file belongs to the directory's owner. It creates no other file, not even the lock.
+// PrepareRecovery atomically creates or replaces the [RecoveryFile] of a directory that passes
+// [CheckRecovery]. If root calls it, the file belongs to the directory's owner. It creates no other
+// file, not even the lock.
+//
+// The command that prepares a recovery cannot create Raft data itself, because the node ID depends
+// on the agent's configuration. The agent converts the file when the recovery begins.
 func PrepareRecovery(path string, write func(io.Writer) error) error {
 	if err := CheckRecovery(path); err != nil {
 		return err

@@ -74,7 +74,8 @@ func TestBeingSeen(t *testing.T) {
 		time.Sleep(seenInterval - time.Second)
 		synctest.Wait()
 		expect("just before an hour", began)
-		// Where something stands in the way, it is tried again sooner.
+		// Put a directory in the file's place, so that the write fails. The server must then retry
+		// sooner than after the usual interval.
 		if err := errors.Join(os.Remove(path), os.Mkdir(path, 0o700), os.WriteFile(filepath.Join(path, "x"), nil, 0o600)); err != nil {
 			t.Fatal(err)
 		}
