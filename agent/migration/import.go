@@ -19,8 +19,8 @@ type Import struct {
 	ACL           acl.Import       `codec:"ACL"`
 	Queries       []prepared.Query `codec:"Queries,omitempty"`
 	DeleteQueries []string         `codec:"DeleteQueries,omitempty"`
-	// Register is applied before Deregister. Both skip nodes that exist and are not copies,
-	// because an agent may have joined since the caller read the catalog.
+	// Register is applied before Deregister. Both skip a node that exists and was not copied from
+	// Consul, because that node's agent may have joined Muster since the caller read the catalog.
 	Register   []health.Register    `codec:"Register,omitempty"`
 	Deregister []catalog.Deregister `codec:"Deregister,omitempty"`
 }
@@ -61,7 +61,7 @@ func (c *Import) Check() error {
 }
 
 // Admit returns an error if c's epoch is not the current [Status.Epoch], or if c changes a key that
-// was handed over to Muster.
+// Muster already owns.
 func (t *Table) Admit(c *Import) error {
 	s := t.Status()
 	if err := s.checkEpoch(c.Epoch); err != nil {

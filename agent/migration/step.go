@@ -14,12 +14,12 @@ type Action string
 
 const (
 	// Begin starts the migration. From then on, Muster rejects writes to the objects that Consul
-	// owns. The leader raises the Raft index before it logs this step.
+	// owns. Before it logs this step, the leader raises Muster's index above Consul's.
 	Begin Action = "begin"
 	// Pass records that "muster migrate" has completed one round of comparing and copying.
 	Pass Action = "pass"
-	// Fence increments [Status.Epoch], so that runs already in progress can no longer import the
-	// older data that they have read.
+	// Fence increments [Status.Epoch]. Runs of "muster migrate" that are already in progress can
+	// then no longer import the older data that they have read.
 	Fence Action = "fence"
 	// Handover makes Muster the owner of the keys with a prefix.
 	Handover Action = "handover"
@@ -28,7 +28,8 @@ const (
 	// Finish makes Muster the owner of all data, and deletes the nodes that were copied from
 	// Consul's agents.
 	Finish Action = "finish"
-	// ForceFinish is Finish without deletions.
+	// ForceFinish makes Muster the owner of all data, like Finish, but keeps the nodes that were
+	// copied from Consul's agents.
 	ForceFinish Action = "force-finish"
 )
 
@@ -40,16 +41,17 @@ type Step struct {
 	Source Source `codec:"Source"`
 	// Prefix is the key prefix whose owner changes. Only Handover and Undo use it.
 	Prefix string `codec:"Prefix"`
-	// Index is Consul's Raft index for Begin, and its KV index for Handover. For Undo, it is
-	// Muster's KV index at which the caller compared the keys.
+	// Index depends on the action. For Begin, it is Consul's Raft index. For Handover, it is
+	// Consul's KV index. For Undo, it is Muster's KV index at which the caller compared the keys.
 	Index uint64 `codec:"Index"`
 }
 
-// Heartbeat is a request for the [Status] with the time of the last pass, including passes that
-// changed nothing. The leader keeps that time only in memory, so an idle migration does not grow
-// the Raft log.
+// Heartbeat is a request for the [Status] with the time at which "muster migrate" last compared
+// both clusters, even if it copied nothing. The leader keeps that time only in memory, so an idle
+// migration does not grow the Raft log.
 type Heartbeat struct {
-	// Record tells the leader that a pass without changes has just completed.
+	// Record tells the leader that "muster migrate" has just compared both clusters and found
+	// nothing to copy.
 	Record bool `codec:"Record"`
 }
 
@@ -115,7 +117,9 @@ func (s Status) After(c *Step, keys kv.Table, at int64) (Status, error) {
 	return s, nil
 }
 
-// CheckUndo returns an error unless prefix was handed over and is not part of a shorter such prefix.
+// CheckUndo returns an error unless the keys with prefix can be given back to Consul. The prefix
+// must have been handed over to Muster, and must not lie within a shorter prefix that was handed
+// over too.
 func (s *Status) CheckUndo(prefix string) error {
 	for _, p := range s.HandedOver {
 		if p.Name != prefix && strings.HasPrefix(prefix, p.Name) {
@@ -142,7 +146,8 @@ func checkUnused(keys kv.Table, prefix string, index uint64) error {
 	return nil
 }
 
-// checkEpoch returns an error unless a migration is in progress in the given epoch.
+// checkEpoch returns an error unless a migration is in progress, and no change of ownership has
+// begun since the caller read the given value of [Status.Epoch].
 func (s *Status) checkEpoch(epoch uint64) error {
 	switch {
 	case s.Phase == None:

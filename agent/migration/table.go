@@ -32,8 +32,9 @@ type Status struct {
 	Floor      uint64   `codec:"Floor"`
 	Source     Source   `codec:"Source"`
 	HandedOver []Prefix `codec:"HandedOver"`
-	// LastPass is the time, in Unix milliseconds, of the last copy pass that was recorded in the
-	// Raft log. Passes without changes are reported through [Heartbeat] instead.
+	// LastPass is the time, in Unix milliseconds, at which "muster migrate" last finished a round
+	// of comparing and copying (a pass) that was recorded in the Raft log. Passes without changes
+	// are reported through [Heartbeat] instead.
 	LastPass int64 `codec:"LastPass"`
 }
 
@@ -49,7 +50,8 @@ type Prefix struct {
 	Index uint64 `codec:"Index"`
 }
 
-// Covering returns the earliest handed-over prefix that contains key, or nil.
+// Covering returns the prefix through which Muster owns key, or nil if Consul still owns it. If
+// several prefixes contain key, it returns the one that was handed over first.
 func (s *Status) Covering(key string) *Prefix {
 	if i := slices.IndexFunc(s.HandedOver, func(p Prefix) bool { return strings.HasPrefix(key, p.Name) }); i >= 0 {
 		return &s.HandedOver[i]
@@ -98,7 +100,7 @@ type Object struct {
 
 func (o Object) key() string { return string(o.Kind) + "/" + o.ID }
 
-// Table is the immutable state of a migration. It has no rows before the first pass.
+// Table is the immutable state of a migration. It has no rows until a migration has begun.
 type Table struct {
 	status   mvcc.Map[*Status]
 	imported mvcc.Map[*Object]
