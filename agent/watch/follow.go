@@ -63,8 +63,8 @@ func (f *Follower) Next(ctx context.Context) (Change, error) {
 	}
 }
 
-// poll sends one query. news reports whether the result is the first one, or differs from the last
-// reported result.
+// poll sends one query. The result news reports whether the result is the first one, or differs
+// from the last reported result.
 func (f *Follower) poll(ctx context.Context) (change Change, news bool, err error) {
 	began := time.Now()
 	if change, err = f.query(ctx); err != nil {
@@ -91,7 +91,8 @@ func (f *Follower) poll(ctx context.Context) (change Change, news bool, err erro
 	return change, false, nil
 }
 
-// Silent reports whether c is an empty list of events, for which no handler should run.
+// Silent reports whether the change c is an empty list of user events, for which no handler should
+// run.
 func (f *Follower) Silent(c Change) bool { return f.Query.Type == Event && string(c.Data) == "[]" }
 
 // newEvents returns the events of a list that were not returned before.
@@ -115,7 +116,7 @@ func (f *Follower) newEvents(list json.RawMessage) (json.RawMessage, error) {
 }
 
 // query returns the result of the next blocking query. If the index has gone backwards, the
-// response came from a lagging server, or the servers were replaced. To find out which, query
+// response came from a lagging server, or the servers were replaced. To find out which, the method
 // repeats the request at the leader.
 //
 // A result with held instances is accepted whatever its index. Those are instances that the agent

@@ -26,7 +26,7 @@ type agent struct {
 	index   uint64
 	body    string
 	changed chan struct{}
-	behind  *agent // answers stale questions, if it is there
+	behind  *agent // serves the stale reads, if it is not nil
 	failure error
 	asked   []string
 }
@@ -79,7 +79,7 @@ func (a *agent) get(ctx context.Context, path string, parameters url.Values, tok
 		select {
 		case <-changed:
 			a.mu.Lock()
-			restored = a.index < after // wakes all
+			restored = a.index < after // a lower index ends every blocking query
 		case <-timer.C:
 			a.mu.Lock()
 			restored = true
@@ -131,11 +131,11 @@ func TestFollow(t *testing.T) {
 		name  string
 		stale bool
 		steps []func(*agent)
-		want  []string // after each step, the first being the start
+		want  []string // the expected reports at the start, and after each step
 	}{
 		{"changes", false, []func(*agent){
 			func(a *agent) { a.set(6, "[2]") },
-			func(a *agent) { a.set(7, "[2]") }, // something else changed
+			func(a *agent) { a.set(7, "[2]") }, // the index rises, but the data stays the same
 			func(a *agent) { a.set(8, "[ 2 ]\n") },
 			func(a *agent) { a.set(9, "[3]") },
 		}, []string{"5:[1]", "6:[2]", "", "", "9:[3]"}},

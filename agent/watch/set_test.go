@@ -139,7 +139,8 @@ func TestReload(t *testing.T) {
 	appending := func(name string) Definition {
 		return Definition{Query: Query{Type: Nodes, Filter: name}, Args: sh("cat >> " + path(name))}
 	}
-	// It says that it began, and ends when it may, or has to.
+	// This handler records that it began. It then runs until the file "may" exists, or until it is
+	// terminated.
 	slow := Definition{Query: Query{Type: Services}, Args: sh(
 		`trap 'echo ended >> ` + path("slow") + `; exit' TERM; echo began >> ` + path("slow") + `; while ! [ -e ` + path("may") + ` ]; do sleep 0.01; done; echo done >> ` + path("slow"))}
 	event := Definition{Query: Query{Type: Event}, Args: sh("cat >> " + path("event"))}
@@ -151,7 +152,7 @@ func TestReload(t *testing.T) {
 	eventually(t, "the event", line, read(path("event")))
 	eventually(t, "the slow one", "began\n", read(path("slow")))
 
-	event.Args = sh("cat >> " + path("event") + "; true") // another handler for the same
+	event.Args = sh("cat >> " + path("event") + "; true") // the same query with another handler
 	s.Load([]Definition{event, slow, appending("new"), appending("kept")})
 	eventually(t, "the watch that was kept", line+line, read(path("kept")))
 	eventually(t, "the new one", line, read(path("new")))
