@@ -18,15 +18,16 @@ type AddressFunc func(ctx context.Context, address string) (Status, error)
 // CopyError means that a server must not run, because its data directory is or may be a copy of
 // another server's.
 type CopyError struct {
-	// Original is the server address at which the data was used before. If Outdated is set, it is
-	// the address at which a newer version of the data is in use now.
+	// Original is the address of the other server with this node ID. Normally the data was used
+	// there before it was copied. If Outdated is set, a newer version of the data is in use there
+	// now.
 	Original string
 	// Running is set if a server with the same node ID has responded at Original. Otherwise, this
 	// server was prepared for a recovery and found a cluster with a leader, but cannot show that it
 	// is an original member of that cluster.
 	Running bool
-	// Outdated is set if the server at Original started from this data and has newer data now, as
-	// after a move to another host.
+	// Outdated is set if the data was moved to the server at the address Original, which has newer
+	// data now. The server with this error is then the old host of that move.
 	Outdated bool `json:",omitempty"`
 	// Dir is the server's Raft directory.
 	Dir Dir `json:"-"`
@@ -78,7 +79,8 @@ func (d Dir) CheckCopy() error {
 func (e *CopyError) Refuse() error { return errors.Join(e, e.Dir.write(copyFile, e)) }
 
 // FindOriginal returns a [CopyError] if the data was last used at an address other than address,
-// and a server with the same node ID is running there. Otherwise it returns nil.
+// and a server with the same node ID is running there. Otherwise it returns nil. The agent calls it
+// at each start before gossip begins, and again after it has waited to begin a recovery.
 func (d Dir) FindOriginal(ctx context.Context, address string, status AddressFunc) *CopyError {
 	former, moved := d.MovedFrom(address)
 	if !moved || len(askTwins(ctx, address, []string{former}, status)) == 0 {
@@ -89,7 +91,8 @@ func (d Dir) FindOriginal(ctx context.Context, address string, status AddressFun
 
 // askTwins requests the status of the twins at addresses, and returns the responses by address. A
 // twin is another process with this server's node ID. own is this server's address, by which it
-// recognizes and omits its own response. Every returned Status has a non-nil Account.
+// recognizes and omits its own response. Every returned Status has a non-nil Account. A former
+// address may still lead to this server itself.
 func askTwins(ctx context.Context, own string, addresses []string, status AddressFunc) map[string]Status {
 	twins := map[string]Status{}
 	for at, s := range Poll(ctx, statusTimeout, addresses, status) {
@@ -104,8 +107,12 @@ func askTwins(ctx context.Context, own string, addresses []string, status Addres
 }
 
 // checkTwins queries this server's former addresses, and the members that gossip has seen with the
-// same node ID. It returns a [CopyError] if one of those processes has the better claim to the node
-// ID, so that this server must stop.
+// same node ID. It returns a [CopyError] if one of those processes should run instead of this
+// server; see [Monitor.isCopyOf] and [Monitor.isOutdatedBy].
+//
+// Processes of earlier releases report less about themselves. Release 0.9 does not report its
+// uptime, so it can stop only a copy that has had no leader. Release 0.10 does not report the log
+// index at which its data moved, so it cannot stop an old host.
 func (m *Monitor) checkTwins(ctx context.Context) *CopyError {
 	former := m.formerAddresses()
 	addresses := slices.AppendSeq(m.Pool.Twins(), maps.Keys(former))
@@ -138,7 +145,10 @@ func (m *Monitor) isCopyOf(twin Status, moved time.Time) bool {
 // after a move.
 //
 // The move must have happened before this process started. [Monitor.isCopyOf] stops the twin only
-// if this process started before the move, so the two rules cannot stop both servers.
+// if this process started before the move, so the two rules cannot stop both servers. The hosts
+// compare the process's uptime with the time since the move, so their wall clocks need not agree.
+// If this server started with a longer log than the data had at the move, it kept working after the
+// copy was taken, and does not stop.
 func (m *Monitor) isOutdatedBy(twin Status) bool {
 	move, known := twin.Account.Moves[m.lastAddress]
 	uptime, last := time.Since(m.started), m.LastIndex()
@@ -151,6 +161,10 @@ func (m *Monitor) isOutdatedBy(twin Status) bool {
 	// most likely if this server started before the twin, because the client agents then connected
 	// to this server. It therefore stops only if it started recently, later than the twin, and its
 	// log is no longer than the twin's.
+	//
+	// There is a second reason not to stop a server that started before its twin. The old hosts of
+	// several moved servers may have formed a cluster. The twin would take the stopped server's
+	// place in it, and that cluster's leader could overwrite the twin's log.
 	startedRecently := uptime <= twin.Account.Uptime && uptime <= maxOutdatedTime
 	return wroteNothing || (startedRecently && last <= twin.LastIndex)
 }

@@ -109,10 +109,11 @@ func TestMonitorStopsOnlyOutdatedData(t *testing.T) {
 	const late = maxOutdatedTime + time.Minute
 	for name, c := range map[string]struct {
 		recorded   string          // the address of the data before the start
-		moves      map[string]Move // the twin's, with their age at this server's start
+		moves      map[string]Move // the other process's moves, with their ages at this server's start
 		meet       time.Duration
-		own, other uint64 // the last indexes
-		// The twin can lack a leader, or start only when they meet.
+		own, other uint64 // the last log indexes of this server and of the other process
+		// These fields describe the other process with this server's node ID. leaderless is set if
+		// it has no leader, and startsLater if it starts only when the two meet.
 		leaderless, startsLater bool
 		ownLeader, stops        bool
 	}{
@@ -178,7 +179,7 @@ func TestAccountHasTheIndexOfEachCompletedMove(t *testing.T) {
 			address   string
 			opened    uint64
 			hasLeader bool
-			want      map[string]Move // after a minute
+			want      map[string]Move // the moves that the server must report after a minute
 		}{
 			{"first", 0, true, nil},
 			{"second", 10, false, nil},

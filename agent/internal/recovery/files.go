@@ -20,17 +20,21 @@ const (
 	// time records when the server last had a leader, because updating that time needs neither a
 	// sync nor free disk space.
 	outagesFile = "outages.json"
-	// replacedFile holds a [ReplacedError].
+	// replacedFile holds the [ReplacedError] with which the server has stopped, because a recovery
+	// has replaced its cluster.
 	replacedFile = "replaced.json"
 	// addressFile holds the server address with which the data was last used.
 	addressFile = "address.json"
-	// movesFile holds the data's earlier server addresses; see [moves].
+	// movesFile lists the addresses at which a server has used this data directory before; see
+	// [moves].
 	movesFile = "moves.json"
-	// forksFile holds the last log index that the data had when it left each earlier address.
+	// forksFile holds, for each address at which this data directory was used before, the last log
+	// index that it had when it was started at the next address.
 	forksFile = "forks.json"
-	// upgradedFile holds an [upgraded].
+	// upgradedFile records whether a recovery may continue with short indexes; see [upgraded].
 	upgradedFile = "upgraded.json"
-	// copyFile holds a [CopyError]. Release 0.9 renamed the peers file to refusedFile instead.
+	// copyFile holds the [CopyError] with which the server has stopped, because its data is a copy.
+	// Release 0.9 recorded that by renaming peers.json to refusedFile instead.
 	copyFile    = "copy.json"
 	refusedFile = "peers.json.refused"
 )
@@ -81,8 +85,8 @@ func (d Dir) recordLeader(now time.Time) error {
 	return os.Chtimes(d.path(outagesFile), now, now)
 }
 
-// storeOutages replaces the stored outages with list, and records led as the time at which the
-// server last had a leader.
+// storeOutages replaces the stored periods without a leader with list. It also records the
+// parameter led as the time at which the server last had a leader.
 func (d Dir) storeOutages(list Outages, led time.Time) error {
 	if err := d.write(outagesFile, list); err != nil {
 		return err
@@ -106,8 +110,8 @@ func (d Dir) Forget() error {
 type ReplacedError struct {
 	// Cluster is the ID of the server's own cluster.
 	Cluster string
-	// Successor is the name of a server of the recovered cluster, and Recovered is when the
-	// recovery began.
+	// Successor is the name of a server of the cluster that has replaced this server's cluster.
+	// Recovered is when the recovery that created that cluster began.
 	Successor string
 	Recovered time.Time
 	// Led is when this server last had a leader. If Led is after Recovered, the server's cluster
@@ -140,6 +144,9 @@ func (d Dir) Replaced() bool {
 // earlier. It first queries peers, the other servers of the server's own cluster. If a peer shows
 // that the cluster had a leader at the time of the recovery, the server should not have stopped.
 // CheckReplaced then removes the record and returns nil.
+//
+// The peers are contacted by RPC only, before gossip starts. Otherwise client agents would discover
+// the server each time that a supervisor restarted it.
 func (d Dir) CheckReplaced(ctx context.Context, peers []string, status StatusFunc) error {
 	replaced := &ReplacedError{Dir: d}
 	if err := d.read(replacedFile, replaced); errors.Is(err, fs.ErrNotExist) {

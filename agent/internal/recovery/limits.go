@@ -9,9 +9,9 @@ const (
 	searchTime = 3 * time.Second
 	// tick is the polling interval of [Monitor] and [Turn].
 	tick = 500 * time.Millisecond
-	// leaderRecordInterval is how often a server records on disk that it has a leader.
-	// leaderRecordSlack is how long it may still have had a leader after the last record. The slack
-	// must be shorter than searchTime.
+	// leaderRecordInterval is how often a server records on disk that it has a leader. After a
+	// crash, the server assumes that it may have had a leader until leaderRecordSlack after the
+	// last record. The slack must be shorter than searchTime.
 	leaderRecordInterval = 2 * time.Second
 	leaderRecordSlack    = leaderRecordInterval + tick
 	// statusTimeout limits a request for another server's status.
@@ -25,10 +25,10 @@ const (
 	// maxMoves is the number of former addresses that a server keeps. A limit is needed because a
 	// Kubernetes pod gets a new address at each restart.
 	maxMoves = 16
-	// maxOutdatedTime is how long after its start a server that has had a leader can still be
-	// stopped because another process has a newer version of its data. It allows for a network that
-	// comes up late. A server that has worked for longer may be the one that its operator wants to
-	// keep.
+	// maxOutdatedTime applies to the old host of a moved server that is started again and finds a
+	// leader. Only within this time of its start does it stop in favor of the new host. The time
+	// allows for a network that comes up late. A server that has worked for longer may be the one
+	// that its operator wants to keep.
 	maxOutdatedTime = 5 * time.Minute
 	// aloneGrace is how long a server keeps looking for a leader before it stops in favor of a
 	// recovered cluster. It applies only if too few voters respond to confirm that the server's own

@@ -31,17 +31,17 @@ type Monitor struct {
 	Pool Pool
 	// Address is this server's advertised server address.
 	Address string
-	// OpenedIndex is the last log index that the server had when this process started. LastIndex
-	// returns the current last index.
+	// OpenedIndex is the index of the last Raft log entry that the server had when this process
+	// started. LastIndex returns the current last index.
 	OpenedIndex uint64
 	LastIndex   func() uint64
 	// HasLeader reports whether this server knows a leader. Voters returns the node IDs of the
 	// voters in its Raft configuration.
 	HasLeader func() bool
 	Voters    func() []string
-	// UpgradedTerm returns the current Raft term if all servers support short numbers, and zero
-	// otherwise; see [Dir.RecordUpgraded]. If known is false, the record must be left as it is.
-	// UpgradedTerm may be nil.
+	// UpgradedTerm returns the current Raft term if all servers support short indexes after a
+	// recovery (see [upgraded]), and zero otherwise. If known is false, the servers' support is
+	// unknown, and the stored record stays as it is. UpgradedTerm may be nil.
 	UpgradedTerm func() (term uint64, known bool)
 	// Status requests the status of a server of this cluster. StatusOf does the same for a server
 	// of another cluster.
@@ -68,17 +68,19 @@ type Monitor struct {
 	// lastLeaderWall is the wall-clock time at which this server last had a leader, or zero if it
 	// never had one.
 	lastLeaderWall time.Time
-	// lastLeaderMono is the same time on the monotonic clock, or zero if this process has not had a
-	// leader.
+	// lastLeaderMono is when this server last had a leader, on the monotonic clock. It is zero if
+	// this process has not had a leader.
 	lastLeaderMono time.Time
 }
 
 // Load reads the server's records from its Raft directory, and must be called before Run. led is
-// the latest time at which the server is known to have had a leader, or zero. recovered is when
-// this process began a recovery, or zero if it did not.
+// the latest time at which the server is known to have had a leader, or zero. A server that was
+// upgraded from release 0.8 has not recorded that time, and uses the time of its last log entry or
+// clean stop. recovered is when this process began a recovery, or zero if it did not.
 func (m *Monitor) Load(led, recovered time.Time) {
 	if err := m.Dir.read(outagesFile, &m.confirmed); err != nil {
-		// Without recorded outages, no past outage can make this server stop by mistake.
+		// Treat an unreadable file as empty. That is safe, because a recorded outage can only make
+		// this server stop, and never keeps it running.
 		m.confirmed = nil
 	}
 	m.started = time.Now()
@@ -107,17 +109,18 @@ func (m *Monitor) Account() *Account {
 	return a
 }
 
-// outages returns the confirmed outages of the cluster, this server's past outages that are not
-// confirmed yet, and its current outage.
+// outages returns three lists of periods without a leader: those that the whole cluster is
+// confirmed to have had, this server's own past ones that are not confirmed yet, and its current
+// one.
 func (m *Monitor) outages() (confirmed, ended, current Outages) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.confirmed, m.ended, m.current()
 }
 
-// current returns a list with this server's ongoing outage, or nil if it has had a leader within
-// searchTime. It decides that by the monotonic clock, so a jump of the wall clock does not look
-// like an outage. The caller must hold m.mu.
+// current returns a list that holds the period since this server last had a leader, or nil if it
+// has had one within searchTime. It decides that by the monotonic clock, so neither a jump of the
+// wall clock nor a suspension of the machine looks like an outage. The caller must hold m.mu.
 func (m *Monitor) current() Outages {
 	if m.lastLeaderMono.IsZero() || time.Since(m.lastLeaderMono) >= searchTime {
 		return Outages{{m.lastLeaderWall, m.Now().Round(0)}}
@@ -186,7 +189,8 @@ func (m *Monitor) observe(ctx context.Context) {
 
 // record periodically records on disk that this server has a leader. After this server has been
 // without a leader, record also asks the other servers when they had none. It stores the periods in
-// which the whole cluster had no leader.
+// which the whole cluster had no leader. A newly added server counts all the time before its first
+// leader as a period without one, and so learns the past outages of the cluster that it has joined.
 func (m *Monitor) record(ctx context.Context) {
 	var noted time.Time
 	for tries := 0; backoff.Sleep(ctx, tick); {
@@ -225,6 +229,9 @@ func (m *Monitor) livePeers() []string {
 // had no leader. The other host's clock may be wrong, so the recovery's time is determined in two
 // ways, and both results must lie within an outage. One is the time in the recovered cluster's ID.
 // The other is this server's current time minus the recovery's age, as reported by r.
+//
+// The time in the ID is rounded up to a whole second, and is never earlier than the recovered data.
+// If this cluster elected a leader within that second, it keeps running.
 func (m *Monitor) isReplacedBy(ctx context.Context, r gossip.Relative, a *relativeTimes) bool {
 	if time.Since(a.asked) < recheckInterval {
 		return false
@@ -236,8 +243,8 @@ func (m *Monitor) isReplacedBy(ctx context.Context, r gossip.Relative, a *relati
 	a.asked = time.Now()
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	// Ask the server directly, because gossip may be outdated, and does not prove that the sender
-	// has a server certificate.
+	// Ask the recovered cluster's server by RPC. Gossip about it may be outdated, and does not
+	// prove that the sender has a server certificate.
 	s, err := m.StatusOf(ctx, r)
 	if err != nil || s.Cluster != r.Cluster || s.Account == nil {
 		return false
@@ -251,7 +258,9 @@ func (m *Monitor) isReplacedBy(ctx context.Context, r gossip.Relative, a *relati
 
 // outagesAround returns a list of the cluster's outages, which contains the time t only if the
 // cluster had no leader at t. If necessary, it asks the other servers, because enough voters must
-// confirm an outage; see [commonOutages].
+// confirm an outage; see [commonOutages]. The servers need not elect a leader for that. If two of
+// three report that they have had no leader since before t, the third cannot have elected one
+// alone.
 //
 // If the parameter alone is true, the list may also contain an outage that too few voters have
 // confirmed. Two conditions apply: this server has had no leader since t, and every other live

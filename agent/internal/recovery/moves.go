@@ -12,12 +12,12 @@ import (
 )
 
 // moves maps each former address of a server's data to the time at which the data left that
-// address. The time is the start time of the first process that found a leader at the next address.
-// It is zero if no process has found a leader there yet.
+// address. A move counts as complete once the server has found a leader at its new address, and the
+// time is the start of that process. The time is zero until then.
 type moves map[string]time.Time
 
-// forks maps each former address of a server's data to the last log index that the data had when it
-// left that address.
+// forks maps each address at which a server's data directory was used before to the last log index
+// that the data had when it was started at the next address.
 type forks map[string]uint64
 
 // MovedFrom returns the server address at which the data was last used, or "" if that is unknown.
@@ -27,7 +27,8 @@ func (d Dir) MovedFrom(address string) (former string, moved bool) {
 	return former, err == nil && former != address
 }
 
-// readMoves returns the former addresses of the data, given that the server now runs at address.
+// readMoves returns the addresses at which this data directory was used before, given that the
+// server now runs at address.
 func (d Dir) readMoves(address string) moves {
 	var former moves
 	if err := d.read(movesFile, &former); err != nil || former == nil {
@@ -40,9 +41,9 @@ func (d Dir) readMoves(address string) moves {
 	return former
 }
 
-// completed returns a copy of m for a process that has found a leader. In the copy, each zero time
-// is replaced by the parameter started, which is the start time of that process. Only the newest
-// maxMoves moves are kept.
+// completed returns a copy of m in which all moves count as complete, because this process has
+// found a leader. Each zero time is replaced by the parameter started, which is the start time of
+// this process. Only the newest maxMoves moves are kept.
 func (m moves) completed(started time.Time) moves {
 	out := moves{}
 	for at, moved := range m {
@@ -57,8 +58,8 @@ func (m moves) completed(started time.Time) moves {
 	return out
 }
 
-// storeAddress records the data's current address, and the earlier addresses in the map former. It
-// writes nothing if the current address is already recorded.
+// storeAddress records the address at which this data directory is used now, and its earlier
+// addresses from the map former. It writes nothing if the current address is already recorded.
 func (d Dir) storeAddress(address string, former moves) error {
 	var last string
 	switch err := d.read(addressFile, &last); {
@@ -72,8 +73,8 @@ func (d Dir) storeAddress(address string, former moves) error {
 	return d.write(addressFile, address)
 }
 
-// loadMoves reads the addresses at which the data has been used, and the log index at which it left
-// each.
+// loadMoves reads the addresses at which this data directory was used before, and the last log
+// index that it had at each of them.
 func (m *Monitor) loadMoves() {
 	m.former = m.Dir.readMoves(m.Address)
 	if err := m.Dir.read(forksFile, &m.forks); err != nil || m.forks == nil {
@@ -87,8 +88,9 @@ func (m *Monitor) loadMoves() {
 	}
 }
 
-// completedMoves returns the moves to report to other servers, by former address. It includes a
-// move only if its log index is known, and this server has had a leader since.
+// completedMoves returns this server's changes of address, by former address, for its status. It
+// includes a move only if the log index at the time of the move is known, and this server has had a
+// leader since.
 func (m *Monitor) completedMoves() map[string]Move {
 	completed := map[string]Move{}
 	for address, at := range m.formerAddresses() {
@@ -99,7 +101,8 @@ func (m *Monitor) completedMoves() map[string]Move {
 	return completed
 }
 
-// formerAddresses returns the data's former addresses. The caller must not modify the map.
+// formerAddresses returns the addresses at which this data directory was used before. The caller
+// must not modify the map.
 func (m *Monitor) formerAddresses() moves {
 	m.mu.Lock()
 	defer m.mu.Unlock()

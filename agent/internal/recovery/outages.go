@@ -49,8 +49,8 @@ func commonOutages(own Outages, self string, voters []string, others map[string]
 			silent++
 		}
 	}
-	// A zero From means that none of the servers had ever had a leader. The time before a cluster's
-	// first leader is not an outage.
+	// Drop a period whose From is zero, which means that none of the servers had ever had a leader.
+	// The time before a cluster's first leader is not an outage.
 	outages = slices.DeleteFunc(slices.Clone(outages), func(o Outage) bool { return o.From.IsZero() })
 	return outages, len(voters) > 0 && silent < quorum(voters)
 }

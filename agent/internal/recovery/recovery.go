@@ -23,7 +23,8 @@ type Status struct {
 	LastIndex       uint64
 	// Now is the server's wall-clock time.
 	Now time.Time
-	// Account is nil for a server of release 0.8 or earlier.
+	// Account holds the server's outages, uptime and changes of address. It is nil for a server of
+	// release 0.8 or earlier.
 	Account *Account
 }
 
@@ -34,22 +35,24 @@ type Account struct {
 	// that the rest of its cluster had one.
 	Outages Outages `json:",omitempty"`
 	// Age is the time since the server's process recovered the cluster, or zero if it did not. It
-	// is measured on the monotonic clock.
+	// is measured on the monotonic clock. It is therefore correct even if the host's wall clock was
+	// wrong during the recovery.
 	Age time.Duration `json:",omitempty"`
 	// Address is the server's advertised server address, and Uptime is the monotonic time since it
 	// opened its Raft data. Releases up to 0.9 send neither.
 	Address string        `json:",omitempty"`
 	Uptime  time.Duration `json:",omitempty"`
-	// Moves says when the server's data left each of its former addresses. Releases up to 0.10
-	// neither record nor send it.
+	// Moves lists the addresses at which the server's data directory was used before, and when it
+	// was moved from each. Releases up to 0.10 neither record nor send it.
 	Moves map[string]Move `json:",omitempty"`
 }
 
 // Move describes a change of a server's address, after which the server has had a leader.
 type Move struct {
-	// Index is the last log index that the data had when it left the former address.
+	// Index is the index of the last Raft log entry that the server's data directory held when it
+	// was first started at the new address.
 	Index uint64
-	// Age is the time since the server started at its next address.
+	// Age is how long ago the server was first started at the new address.
 	Age time.Duration
 }
 

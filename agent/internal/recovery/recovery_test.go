@@ -18,7 +18,7 @@ import (
 var (
 	errSilent = errors.New("no response")
 	discard   = slog.New(slog.DiscardHandler)
-	epoch     = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // at which virtual time begins
+	epoch     = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // the time at which virtual time begins
 )
 
 func second(n int) time.Time { return epoch.Add(time.Duration(n) * time.Second) }
@@ -211,7 +211,7 @@ func TestMonitor(t *testing.T) {
 		leaderAt, leaderUntil int
 		others                others
 		silent, earlier, of08 bool
-		skew                  int // of the other cluster's clock, now
+		skew                  int // the current error of the other cluster's clock
 		age                   time.Duration
 		stopsAt               int
 	}{

@@ -20,9 +20,12 @@ const (
 	// Recover starts a new cluster from this server's data, with this server as its only voter.
 	Recover Outcome = iota
 	// Cancel abandons the recovery, and starts the server normally with any Raft data that it has.
+	// No Raft data and no snapshot is deleted. A server with recovery.snap renames that file, and
+	// joins the running cluster as an empty server.
 	Cancel
 	// Yield starts the server without its Raft data, because another server has performed the
-	// recovery. This server then joins the recovered cluster.
+	// recovery. This server then joins the recovered cluster. It renames its Raft directory instead
+	// of deleting it.
 	Yield
 )
 
@@ -55,8 +58,8 @@ func (w Wait) on(servers ...string) Wait {
 
 // Turn decides whether a server that an operator has prepared for a recovery may begin it.
 type Turn struct {
-	// ID is this server's node ID, and Rank describes its data. Listed holds the node IDs in its
-	// peers.json.
+	// ID is this server's node ID. Rank says how recent its data is. Listed holds the node IDs that
+	// the operator has written into its peers.json.
 	ID     string
 	Rank   Rank
 	Listed []string
@@ -64,7 +67,8 @@ type Turn struct {
 	Servers  func() []gossip.Member
 	Announce func(tag string) error
 	Status   StatusFunc
-	// Searching is closed once the agent has begun to contact its join addresses.
+	// Searching is closed once the agent has begun to contact its join addresses, and so can find a
+	// running cluster.
 	Searching <-chan struct{}
 	Logger    *slog.Logger
 
@@ -82,7 +86,8 @@ func (t *Turn) Waiting() Wait {
 
 // Await blocks until the server may recover, or until it finds a running cluster. It returns
 // Recover once searchTime has passed without any reason to delay the recovery. If it finds a
-// cluster with a leader, it returns Cancel or Yield, together with that leader.
+// cluster with a leader, it returns Cancel or Yield, together with that leader. It looks for other
+// servers at the addresses of its last known gossip members and in retry_join.
 func (t *Turn) Await(ctx context.Context) (Outcome, gossip.Member, error) {
 	if err := t.Announce(t.Rank.tag()); err != nil {
 		return Cancel, gossip.Member{}, fmt.Errorf("cannot announce the prepared recovery: %w", err)
@@ -147,7 +152,13 @@ func (t *Turn) outcomeWithLeader(leader gossip.Member, servers []gossip.Member, 
 }
 
 // waitReason returns the first reason why this server must not begin its recovery yet, or
-// waitLooking if there is none.
+// waitLooking if there is none. The reasons are:
+//   - Another prepared server has newer data, or has already begun to recover.
+//   - A live server does not respond, or has a leader. The cluster may still work.
+//   - Enough voters are running to form a quorum. They may be about to elect a leader.
+//   - peers.json lists a server that is not prepared, and that may have Raft data. It may have
+//     acknowledged writes that this server lacks.
+//   - No server has data to recover from.
 func (t *Turn) waitReason(servers []gossip.Member, running map[string]Status) Wait {
 	ranks, names := map[string]Rank{t.ID: t.Rank}, map[string]string{}
 	var begun, silent, following []string
