@@ -35,21 +35,23 @@ type Attempt struct {
 	Began  Time
 	After  uint64
 
-	// The remaining fields are not sent to other agents.
+	// The remaining fields are local to this process, and are not sent to other agents.
 
 	// Renewal is set if the write is harmless when it arrives late or twice, as with the renewal of
-	// a session.
+	// a session. After a failure, such a write is sent again without waiting for its expiry, and
+	// the leader does not make it wait for earlier writes.
 	Renewal bool
 	// Shared is set if the write combines the writes of several clients. A shared write that is
 	// delayed is not executed, because some of those clients may have given up; the caller gets
 	// [ErrExpired] instead. A repetition only looks up the earlier result, and never executes the
-	// write.
+	// write. The time until a shared write expires includes connecting to the server and reading
+	// its clock.
 	Shared bool
 	// Untracked is set once the write was sent to a server of an earlier release, which ignores its
 	// ID. Such a write must not be repeated, because it could take effect twice.
 	Untracked bool
-	// Tag is stored with the log entry, unless it is zero. Term, unless it is zero, is the only Raft
-	// term in which the entry may be appended. The leader sets both.
+	// Tag identifies the write in its log entry, and is zero for a write without an ID. If Term is
+	// not zero, the entry may be appended only in that Raft term. The leader sets both fields.
 	Tag  Tag
 	Term uint64
 }
@@ -72,7 +74,8 @@ func First() *Attempt {
 func (a *Attempt) Inherited() bool { return !a.Expiry.Monotonic.IsZero() }
 
 // Urgent reports whether the write must not wait for a leader or a connection. That is true for the
-// first attempt of a shared write.
+// first attempt of a write that combines the writes of several clients, because any of those
+// clients may give up meanwhile.
 func (a *Attempt) Urgent() bool { return a.Shared && !a.Repeat }
 
 // Expired reports whether the attempt has an expiry that has passed, so that it must be rejected.
@@ -105,9 +108,10 @@ func Of(ctx context.Context) *Attempt {
 
 type clientKey struct{}
 
-// Detach returns a context for a write whose caller needs the result even after ctx is done, for
-// example to undo the write. When ctx is done, no further attempt is sent, but the wait for an
-// attempt that was already sent continues.
+// Detach returns a context for a write whose caller needs the result even after ctx is done, as
+// etcd's Lock and Campaign calls do, which must then delete the key that they have created. When
+// ctx is done, no further attempt is sent, but the wait for an attempt that was already sent
+// continues.
 func Detach(ctx context.Context) context.Context {
 	return context.WithValue(context.WithoutCancel(ctx), clientKey{}, ctx)
 }

@@ -8,13 +8,13 @@ import (
 
 type graceKey struct{}
 
-// grace is the context that [WithGrace] returns.
+// grace is a context that outlives its client's input for a grace period; see [WithGrace].
 type grace struct {
 	context.Context
 	cancel context.CancelFunc
 	input  context.Context
 	ended  atomic.Bool
-	window atomic.Int64 // a time.Duration; see [LimitGrace]
+	window atomic.Int64 // the time.Duration that was passed to [LimitGrace]
 }
 
 func (g *grace) Value(key any) any {
@@ -25,7 +25,8 @@ func (g *grace) Value(key any) any {
 }
 
 // WithGrace returns a context for a request whose client may still wait for the response after it
-// has closed its sending side. The context is canceled when input is done, but not before a grace
+// has closed its sending side. Until the agent writes a response, such an HTTP/1 client looks like
+// one that has disconnected. The context is canceled when input is done, but not before a grace
 // period from now has passed. [EndGrace] and [LimitGrace] shorten that period. The caller must call
 // done.
 func WithGrace(input context.Context, period time.Duration) (_ context.Context, done func()) {
@@ -42,8 +43,9 @@ func WithGrace(input context.Context, period time.Duration) (_ context.Context, 
 	return g, func() { stop(); g.cancel() }
 }
 
-// LimitGrace restricts the grace period from [WithGrace]: it applies only if the input context is
-// done within window of the period's start. If the input ends later, ctx is canceled immediately.
+// LimitGrace grants the grace period of [WithGrace] only to a client that closes its sending side
+// right after its request, which means within window of the period's start. If the client closes
+// later, it counts as gone, and ctx is canceled immediately.
 func LimitGrace(ctx context.Context, window time.Duration) {
 	if g, ok := ctx.Value(graceKey{}).(*grace); ok {
 		g.window.Store(int64(window))
