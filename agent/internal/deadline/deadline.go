@@ -1,6 +1,16 @@
-// Package deadline expires sessions, keys, lock delays, etcd leases, ZooKeeper sessions and the checks of
-// shared nodes on the leader. Deadlines use the monotonic clock and are not replicated, so a renewal
-// needs no log entry.
+// Package deadline expires sessions, keys, lock delays, etcd leases, ZooKeeper sessions and the
+// checks of shared nodes on the leader. Deadlines use the monotonic clock and are not replicated,
+// so a renewal needs no log entry.
+//
+// Suppose that a client holds a lock through a session with a TTL. The leader's [Tracker] finds the
+// session in its table and starts a timer, which each renewal restarts. If the leader fails, the
+// new leader does not know the time of the last renewal, so it starts the whole TTL again. An
+// object must never expire only because the cluster could not accept its renewal. When the timer
+// ends, the leader writes a command that destroys the session and releases the lock.
+//
+// The TTL of a KV key differs, because a client renews it by writing the key. If that write
+// precedes the command that expires the key in the Raft log, the command names an outdated write,
+// and does not delete the key.
 package deadline
 
 import (
@@ -59,8 +69,8 @@ type Tracker[K comparable] struct {
 	entries map[K]*entry[K]
 	queue   queue[K] // the entries that are not expiring
 	scans   uint64
-	// rescan is closed to trigger a scan after keys have expired, because a snapshot restore may
-	// have brought them back.
+	// rescan is closed after keys have expired, to trigger another scan of the table. A snapshot
+	// restore may have brought those keys back in the meantime.
 	rescan chan struct{}
 	clock  clock
 }
@@ -108,8 +118,9 @@ func (t *Tracker[K]) Run(ctx context.Context, s Source[K]) {
 	defer t.reset(ctx, nil)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	// Scanning the table and expiring keys have their own goroutines. This loop is therefore late
-	// only if the whole process stalls, which the clock relies on.
+	// Scanning the table and expiring keys have their own goroutines. This loop can therefore be
+	// late only if the whole process stalls. The tracker's clock relies on that, because it does
+	// not count the time by which the loop is late.
 	added, batches := make(chan struct{}, 1), make(chan []K)
 	tasks.Go(func() { t.watch(ctx, s, added) })
 	tasks.Go(func() { t.propose(ctx, s, batches) })
@@ -156,7 +167,8 @@ func (t *Tracker[K]) propose(ctx context.Context, s Source[K], batches <-chan []
 	}
 }
 
-// forget drops the keys whose removal from the table has been applied, and triggers a new scan.
+// forget stops tracking keys once the command that removes them from the table has been applied. It
+// also triggers a new scan of the table.
 func (t *Tracker[K]) forget(keys []K) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -167,7 +179,9 @@ func (t *Tracker[K]) forget(keys []K) {
 	t.rescan = make(chan struct{})
 }
 
-// watch scans the table whenever it changes.
+// watch scans the table whenever it changes. The tracker is not told about each new object instead.
+// Such a notification would miss the objects that a snapshot restore brings back, and those whose
+// creator gave up before the write had finished.
 func (t *Tracker[K]) watch(ctx context.Context, s Source[K], added chan<- struct{}) {
 	var w mvcc.Watch
 	defer w.Reset()
