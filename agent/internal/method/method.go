@@ -1,6 +1,16 @@
 // Package method declares the RPCs that are neither queries nor commands of the replicated state.
 // For all requests to servers, it also decides when a retry is safe, and provides the loop that
 // fails over between servers.
+//
+// For example, a client agent serves GET /v1/status/leader by passing [Status] to
+// route.Router.Call, which sends it to a server. If that server does not respond, [Failover.Run]
+// tries the next one, because Status is a read. The server checks the caller with [Authorize]
+// before it responds. These methods travel in the same RPC as queries, and their numbers tell them
+// apart.
+//
+// [Kind.Retry] is the only place that decides whether a failed request is sent again. If the
+// outcome of a command is unknown, store.Store repeats it under the same ID instead; see package
+// attempt.
 package method
 
 import (
@@ -11,7 +21,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Method is the declaration of an RPC. Declarations that share a number differ only in their kind.
+// Method is the declaration of an RPC. Two declarations may share a number if they need different
+// retry rules, as Restore and RestoreTarget do.
 type Method struct {
 	// Number is the first byte of a request. It is never changed or reused.
 	Number  byte
@@ -85,8 +96,8 @@ var (
 	// Relay asks a server to pass a request on to another datacenter, and returns the response. The
 	// enclosed request carries its own Kind.
 	Relay = Method{0xEF, Change, local}
-	// Probe returns only metadata, which says whether the server knows a leader. The request is
-	// empty.
+	// Probe tests whether a server responds and knows a leader. The request is empty, and the
+	// response has only metadata.
 	Probe = Method{0xF0, Read, everyone}
 	// FireEvent broadcasts a user event. The request is the event as JSON, and the response is the
 	// event as it was broadcast.
@@ -101,11 +112,12 @@ var (
 	// Subscribe opens a subscription, and streams batches of its events. Package subscription
 	// defines the request and the events.
 	Subscribe = Method{0xF6, Stream, local}
-	// Resubscribe sends a further request for a subscription that is already open. The response is
-	// empty.
+	// Resubscribe adds queries to a subscription that is already open, or removes queries from it.
+	// The response is empty.
 	Resubscribe = Method{0xF7, Read, local}
-	// RunChecks asks a server to run health checks of a shared node. The request lists the checks
-	// as JSON, and the response has one byte for the result of each.
+	// RunChecks asks a server to run health checks of a shared node, which is a catalog node that
+	// several servers maintain together. The request lists the checks as JSON, and the response has
+	// one byte for the result of each.
 	RunChecks = Method{0xF8, Read, Servers}
 	// Differences returns only the changes to a query's result. The request is the checksum of the
 	// result that the caller has, followed by the query.

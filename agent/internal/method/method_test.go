@@ -16,8 +16,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Only servers of this cluster may call a method that is not listed here. Before you list one, make
-// sure that its handler checks the token or returns nothing that needs one.
+// These lists name the methods that agents other than this cluster's servers may call. Before you
+// add a method, make sure that its handler checks the token, or returns nothing that needs one.
 var (
 	openToClientAgents = []Method{Committed, Keepalive, Report, Relay, Subscribe, Resubscribe, Differences, ListDifferences, ConsumerReport}
 	openToEveryone     = []Method{

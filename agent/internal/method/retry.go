@@ -24,6 +24,9 @@ const (
 // Retry reports whether a request of this kind should be sent again after it has failed with err
 // before any reply. That requires that repeating it is safe, and that another server or a later
 // attempt could succeed.
+//
+// Every request is retried if it was not sent, or if there is no leader. If no response arrives,
+// only a Read or a Stream is retried, because a Command or a Change may have taken effect.
 func (k Kind) Retry(err error) bool {
 	switch {
 	case err == nil:
@@ -34,7 +37,8 @@ func (k Kind) Retry(err error) bool {
 		return rpc.TryElsewhere(err)
 	}
 	// A stopping server rejects a command before it appends it to the log, so the command is safe
-	// to retry. The same error can abort a Change midway, so a Change is not retried.
+	// to retry. A Change, which is not a log entry, can get the same error after it has partly
+	// taken effect, so it is not retried.
 	return k == Command && rpc.Undone(err)
 }
 
@@ -46,6 +50,9 @@ const (
 
 // Failover sends a request to one server after another until an attempt needs no retry. After a
 // round in which all servers have failed, it pauses and starts another round.
+//
+// Three other retry loops exist. Package replica has two, which wait for a leader. The gateway to
+// other datacenters has one, which chooses servers by the results of its liveness probes.
 type Failover struct {
 	// Hold returns how long the request may be retried. No new round starts after that time.
 	Hold func() time.Duration
