@@ -28,7 +28,8 @@ func (r *Router) FireEvent(ctx context.Context, o mvcc.WriteOptions, e api.Event
 	return &e, nil
 }
 
-// ServeEvents returns the receiving side of [Router.FireEvent].
+// ServeEvents returns the RPC handler that broadcasts a user event on behalf of another
+// datacenter's [Router.FireEvent].
 func ServeEvents(events api.Events, authorize func(ctx context.Context, token, name string) error) peer.Call {
 	return func(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 		var e api.Event

@@ -25,6 +25,9 @@ type lookup struct {
 // locally. It returns the result of the first datacenter, in the configured order, that has
 // instances. The caller must already have rendered the template of q. filtered reports whether ACLs
 // removed instances.
+//
+// Unresponsive datacenters delay the result by at most failoverStagger plus failoverTimeout,
+// however many there are. A datacenter that receives the request does not fail over any further.
 func (g *Gateway) Failover(ctx context.Context, o mvcc.ReadOptions, q *prepared.Query) (found *prepared.Found, filtered bool) {
 	found = &prepared.Found{Service: q.Service.Service, TTL: q.TTL, Ignored: q.Service.IgnoreCheckIDs, Tags: q.Service.Tags}
 	others := slices.DeleteFunc(slices.Clone(g.config.Pool.Datacenters()), func(name string) bool { return name == g.config.Datacenter })

@@ -28,7 +28,7 @@ type fakeWAN struct {
 
 	mu     sync.Mutex
 	faults map[string]error // by server or datacenter
-	calls  int              // without probes
+	calls  int              // the number of calls, not counting probes
 }
 
 // errSilent is the fault of a server that never responds.

@@ -32,7 +32,8 @@ type Config struct {
 	// Datacenter is the name of this server's datacenter.
 	Datacenter string
 	Pool       Pool
-	// Connect returns a new client for a datacenter. resolve maps its node IDs to addresses.
+	// Connect returns a new client for a datacenter. resolve maps its node IDs to addresses. The
+	// client expects a certificate for server.<datacenter>.<domain>.
 	Connect func(datacenter string, resolve func(id string) (string, error)) Client
 	// LocalToken reports whether a secret belongs to a local ACL token, which is valid only in this
 	// datacenter.

@@ -29,7 +29,8 @@ type datacenter struct {
 	stop   context.CancelCauseFunc
 
 	mu sync.Mutex
-	// servers has a random but stable order, which spreads the local servers over the remote ones.
+	// servers lists the datacenter's servers in a random order that does not change. Each local
+	// server has its own order, which spreads their requests over the remote servers.
 	servers []*server
 	silent  int   // ticks since the last reply
 	failure error // error of the last probe, or nil
@@ -137,8 +138,8 @@ func (d *datacenter) probe(ctx context.Context, s *server) error {
 	s.probed = time.Now()
 	d.mu.Unlock()
 
-	// Short makes the RPC client close the connection if the server stays silent. The blocking
-	// queries on that connection then move to another server.
+	// The field Short makes the RPC client close the connection if the server stays silent. The
+	// blocking queries on that connection then move to another server.
 	q := rpc.QueryRequest{Options: mvcc.ReadOptions{Datacenter: d.name}, Short: true, Query: method.Probe.Request()}
 	var got response
 	err := d.client.Query(ctx, s.id, &q, got.receive)

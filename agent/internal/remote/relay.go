@@ -58,8 +58,8 @@ func (h *relay) do(ctx context.Context, r request, each func(rpc.Reply) error) e
 			}
 			return true, err
 		},
-		// The first round may have spent a long time in a blocking query, so it does not count
-		// toward the time limit for retries.
+		// Restart the time limit for retries after the first round of attempts, because a blocking
+		// query may have used up that time before its server failed.
 		Progress: func() bool { return rounds == 1 },
 	}.Run(ctx)
 }

@@ -150,7 +150,7 @@ func TestBlockingQueriesAreShared(t *testing.T) {
 		}
 		long.Go(func() { block("dc3", "", time.Minute, "dc3") })
 		long.Go(func() { block("dc2", "secret", time.Minute, "dc2secret") })
-		long.Go(func() { block("dc2", "local", time.Minute, "dc2") }) // anonymous there
+		long.Go(func() { block("dc2", "local", time.Minute, "dc2") }) // a local token is sent to dc2 as the anonymous token
 		synctest.Wait()
 		close(changed)
 		if long.Wait(); w.requests() != 5 || len(g.polls) > 0 {

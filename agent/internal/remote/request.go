@@ -19,8 +19,9 @@ type request struct {
 	body    []byte
 }
 
-// hop sends a request one step toward its datacenter. It is a [Gateway] on a server, and a [relay]
-// on a client agent.
+// hop sends a request one step toward another datacenter. On a client agent, it is a [relay], which
+// sends the request to a local server. On a server, it is a [Gateway], which sends the request
+// across the WAN.
 type hop interface {
 	do(ctx context.Context, r request, each func(rpc.Reply) error) error
 	known(ctx context.Context) []string
@@ -58,8 +59,9 @@ func (r request) attempt(ctx context.Context, calls forward.Caller, id string, e
 //	[method.Relay][kind 1][length of the server ID 1][server ID][body]
 //
 // The wrapper is needed because servers of earlier releases ignore the datacenter of a non-query
-// RPC, and would serve it locally. They reject the unknown method Relay instead. Commands are not
-// wrapped, because all releases check their datacenter.
+// RPC, and would serve it locally. They reject the unknown method Relay instead, and the client
+// agent tries the next local server. Commands are not wrapped, because all releases check their
+// datacenter.
 func (r request) wrap() request {
 	if r.kind != method.Command {
 		r.body = method.Relay.Request([]byte{byte(r.kind), byte(len(r.server))}, []byte(r.server), r.body)

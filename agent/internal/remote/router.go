@@ -1,6 +1,6 @@
 // Package remote routes requests to other datacenters. A client agent relays them through a local
-// server, whose [Gateway] calls a server of the target. DESIGN.md describes retries, liveness and
-// the failover of prepared queries.
+// server, whose [Gateway] calls a server of the target. DESIGN.md follows a request, and gives the
+// main decisions.
 package remote
 
 import (
@@ -77,8 +77,9 @@ func (r *Router) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state
 	return result.Split()
 }
 
-// prepare validates a query or a command, and returns a result only if it is invalid. If the
-// datacenter is also unknown, the result reports that instead of the validation error.
+// prepare validates a query or a command. It returns nil if the operation is valid, and otherwise a
+// result with the error. If the datacenter is unknown too, the result reports that instead of the
+// validation error.
 func (r *Router) prepare(ctx context.Context, datacenter string, operation any) *state.Result {
 	refusal := state.Prepare(operation)
 	if refusal != nil && !slices.Contains(r.Datacenters(ctx), datacenter) {

@@ -91,14 +91,16 @@ func (d *datacenter) retry(ctx context.Context, r request, each func(rpc.Reply) 
 
 var errNoServer = errors.New("the server is not a WAN member")
 
-// round tries each server at most once, and reports whether another round could succeed.
+// round tries each server of the datacenter at most once, and reports whether trying them again
+// could succeed.
 func (d *datacenter) round(ctx context.Context, r request, each func(rpc.Reply) error) (again bool, err error) {
 	var noLeader error
 	failure := errNoServer
 	for _, c := range d.candidates(r.server) {
 		if noLeader != nil && !d.isHealthy(c.server) {
-			// Another server has reported that there is no leader. This one would probably delay
-			// the request for another rpc_hold_timeout.
+			// Another server has reported that the datacenter has no leader, and this server's last
+			// probe did not show one either. Skip it, because it would probably delay the request
+			// for another rpc_hold_timeout.
 			continue
 		}
 		retry, err := d.attempt(ctx, c.server, r, each)

@@ -15,7 +15,9 @@ type pollKey struct {
 	query   string
 }
 
-// poll is one remote blocking query on behalf of all callers with the same key.
+// poll is a blocking query to another datacenter that several callers share, because their requests
+// differ only in the wait time. Each caller's wait time has random jitter, so the shared query
+// waits very long, and each caller keeps its own timer.
 type poll struct {
 	callers int // guarded by Router.mu
 	cancel  context.CancelFunc
@@ -48,8 +50,8 @@ func (r *Router) share(ctx context.Context, req request) (*response, error) {
 		return nil, ctx.Err()
 	case <-timer.C:
 	case <-p.done:
-		// The reply may already have been in transit when this caller joined the poll. It could
-		// then be older than the caller's request, so a consistent read must fetch the result
+		// The reply may already have been in transit when this caller joined the shared query. It
+		// could then be older than the caller's request, so a consistent read must fetch the result
 		// again.
 		if started || p.err != nil || req.options.Mode != mvcc.Consistent {
 			return p.result, p.err
@@ -58,8 +60,8 @@ func (r *Router) share(ctx context.Context, req request) (*response, error) {
 	return p.current.Do(ctx)
 }
 
-// join adds a caller to the poll with the key, and starts that poll if there is none. It returns
-// nil instead of starting a poll for a request without a wait time.
+// join adds a caller to the shared blocking query with the given key, and starts that query if it
+// is not running. It returns nil instead of starting one for a request without a wait time.
 func (r *Router) join(key pollKey, req request) (p *poll, started bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,8 +88,8 @@ func (r *Router) join(key pollKey, req request) (p *poll, started bool) {
 }
 
 // currentResult returns a function that sends req without a wait time. The function reuses its
-// result for unchangedTTL, which is safe because any change would end the poll. It must not be
-// called concurrently.
+// result for unchangedTTL, which is safe because any change would end the shared blocking query. It
+// must not be called concurrently.
 func (r *Router) currentResult(req request) func(context.Context) (*response, error) {
 	req.options.Wait = 0
 	var last *response
@@ -113,7 +115,8 @@ func (r *Router) leave(key pollKey, p *poll) {
 	}
 }
 
-// remove cancels a poll and unregisters it. The caller must hold r.mu.
+// remove cancels a shared blocking query, and removes it from the Router. The caller must hold
+// r.mu.
 func (r *Router) remove(key pollKey, p *poll) {
 	p.cancel()
 	if r.polls[key] == p {
