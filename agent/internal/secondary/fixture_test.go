@@ -87,7 +87,7 @@ type pair struct {
 	exports atomic.Int32
 }
 
-// withPair runs a test in a bubble. The primary has the tokens "root" and "app".
+// withPair runs a test in virtual time. The primary has the tokens "root" and "app".
 func withPair(t *testing.T, test func(p *pair, primary *server)) {
 	synctest.Test(t, func(t *testing.T) {
 		p, primary := &pair{t: t, local: newServer("dc2", 2)}, newServer("dc1", 1).install(100, "root")

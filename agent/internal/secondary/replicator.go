@@ -25,10 +25,10 @@ type Replicator struct {
 }
 
 // request asks for a round of replication that starts after the request was made. If reset is set,
-// the current primary is first accepted as the source of the objects.
+// the round replicates from the current primary even if that deletes this datacenter's ACL objects.
 type request struct {
 	reset bool
-	done  chan error // buffered
+	done  chan error // buffered, so that the replicator never blocks on it
 }
 
 // NewReplicator returns a Replicator that is idle until [Replicator.Run] is called.
@@ -36,7 +36,8 @@ func NewReplicator(c *Config) *Replicator {
 	return &Replicator{Config: c, requests: make(chan request)}
 }
 
-// Run replicates during a leadership term, which ends with ctx.
+// Run replicates during a leadership term, which ends with ctx. One goroutine runs all rounds. If
+// rounds ran concurrently, an older export from the primary could overwrite a newer one.
 func (r *Replicator) Run(ctx context.Context) {
 	defer r.clear()
 	changed := make(chan struct{}, 1)
@@ -64,7 +65,8 @@ func (r *Replicator) Run(ctx context.Context) {
 	}
 }
 
-// waiting returns first and all other pending requests.
+// waiting returns the request first, followed by all requests for replication that are queued. It
+// does not block.
 func (r *Replicator) waiting(first request) []request {
 	for all := []request{first}; ; {
 		select {
@@ -77,8 +79,8 @@ func (r *Replicator) waiting(first request) []request {
 }
 
 // serve runs one round of replication, and then completes the requests. The returned function
-// reports whether another round is needed even without a change at the primary: because this round
-// failed, or the replication token or the local objects have changed.
+// reports whether another round is needed although the primary has not changed. That is the case if
+// this round failed, or if the replication token or the local objects have changed since.
 func (r *Replicator) serve(term context.Context, requests ...request) (due func() bool) {
 	ctx, cancel := context.WithTimeout(term, roundTimeout)
 	defer cancel()
@@ -104,7 +106,8 @@ func (r *Replicator) serve(term context.Context, requests ...request) (due func(
 }
 
 // watch runs blocking queries for the primary's ACL index until ctx is done. It signals on changed
-// after each query, even one that has failed or timed out.
+// after each query, even one that has failed or timed out. The queries have no token, so that they
+// also work at a primary that has lost its state, and with it the replication token.
 func (r *Replicator) watch(ctx context.Context, changed chan<- struct{}) {
 	for o := (mvcc.ReadOptions{Wait: watchWait}); ; {
 		_, meta, err := r.resolve(ctx, o, "")

@@ -73,13 +73,16 @@ func NewResolver(ctx context.Context, c *Config) *Resolver {
 	return r
 }
 
-// Resolves reports whether a token must be resolved by the primary instead of in t.
+// Resolves reports whether a token must be resolved by the primary datacenter, instead of being
+// looked up in the local ACL table t.
 func (r *Resolver) Resolves(t *acl.Table, token string) bool {
 	return r.resolvesRemotely(t) && !t.IsLocal(acl.Secret(token))
 }
 
-// Resolve returns the permissions of a global token from the cache or the primary. The down
-// policy applies if the primary is unavailable.
+// Resolve returns the permissions of a global token from the cache or the primary. The down policy
+// applies if the primary is unavailable. With extend-cache and async-cache, a token that is not
+// cached is then rejected even if the default policy is allow, because the token may have rules
+// that deny access.
 func (r *Resolver) Resolve(token string) (*acl.Asker, error) {
 	a, err := r.find(token)
 	if err == nil && r.expired(a) {
@@ -123,7 +126,8 @@ func (r *Resolver) find(token string) (*acl.Asker, error) {
 
 // Cached returns the permissions that Resolve last returned for a token if they are still usable,
 // and otherwise nil. It never blocks. It starts a background refresh when the TTL has passed, so
-// callers must call it regularly to keep the entry usable.
+// callers must call it regularly to keep the entry usable. The pings of a ZooKeeper client do that
+// for its token.
 func (r *Resolver) Cached(token string) *acl.Asker {
 	e, _ := r.refresh(token)
 	r.mu.Lock()
@@ -212,7 +216,8 @@ func (r *Resolver) store(key tokenKey, old, next *entry, err error) {
 	}
 }
 
-// invalidate makes all cached tokens stale.
+// invalidate makes all cached tokens stale, so that each is resolved at the primary again when it
+// is next used.
 func (r *Resolver) invalidate() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -25,8 +25,9 @@ func isGlobal(t *acl.Token) bool { return !t.Local }
 // primary's. It returns the primary's export if it has applied one. If the error is [errRedacted],
 // the export was applied, but contained no tokens.
 func (r *Replicator) round(ctx context.Context, t *acl.Table, token string) (*acl.Export, error) {
-	// If token replication is off, global tokens that are still stored here must be deleted. Fetch
-	// the primary's tokens once before that, to check that none would be lost.
+	// If token replication is off, global tokens that are still stored here must be deleted. Before
+	// that, fetch the primary's tokens once, to check that the primary has every token that would
+	// be deleted.
 	var obsolete []string
 	if !r.ReplicateTokens {
 		obsolete = t.Accessors(isGlobal)
@@ -122,8 +123,9 @@ func (r *Replicator) suspended(t *acl.Table) error {
 		"restore a snapshot there, %s", errSuspended, r.Primary, reset)
 }
 
-// apply writes changes to the Raft log, in batches. If the tokens in t are not yet marked as
-// completely replicated, only the last batch sets that mark.
+// apply writes changes to the Raft log, in batches. The state records whether it has all of the
+// primary's global tokens. If it did not have them before, only the last batch records that it has.
+// A round is therefore atomic only if its changes fit into one log entry.
 func (r *Replicator) apply(ctx context.Context, t *acl.Table, changes *acl.Import, source acl.Source) error {
 	batches, before := changes.Batches(), t.Source()
 	if len(batches) == 0 && source != before {
@@ -139,7 +141,9 @@ func (r *Replicator) apply(ctx context.Context, t *acl.Table, changes *acl.Impor
 	return nil
 }
 
-// reset records the current primary as the source, so that later rounds accept its objects.
+// reset records the current primary as the cluster to replicate from. The checks against a loss of
+// data apply only to a primary that is not recorded, so the next round replaces this datacenter's
+// objects with the primary's.
 func (r *Replicator) reset(ctx context.Context) error {
 	primary, _, err := r.resolve(ctx, mvcc.ReadOptions{}, "")
 	if err != nil {

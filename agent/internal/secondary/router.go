@@ -39,8 +39,8 @@ func (r *Router) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	}
 	v, meta, err := r.Local.View(ctx, o)
 	if err == nil {
-		// Resolve the caller's token. If the token is new, this also waits for its replication, so
-		// that it can read itself.
+		// Resolve the caller's token. If the token is new, this also waits until it is replicated,
+		// so that a request for the token's own details finds it.
 		_, err = r.Rights.Asker(v, o.Token)
 	}
 	if err != nil || !r.resolvesRemotely(v.ACL) {
@@ -72,7 +72,8 @@ func (r *Router) readUnreplicated(ctx context.Context, t *acl.Table, o mvcc.Read
 			return &granted, meta, nil
 		}
 	default:
-		// Auth methods from an earlier configuration stay visible, so that they can be deleted.
+		// Reject the request only if this datacenter has no auth methods. Those from an earlier
+		// configuration stay visible, so that an operator can delete them.
 		if methods, _ := t.AuthMethods(nil, nil); !r.ReplicateTokens && len(methods) == 0 {
 			return nil, mvcc.Meta{}, invalid(textNoAuthMethods)
 		}

@@ -9,9 +9,10 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// An ACL command that changesGlobal overlooks would change the primary's objects in a secondary.
+// The function changesGlobal must classify every ACL command. If it overlooked one, a secondary
+// datacenter would apply that command to its own copy of the primary's objects.
 func TestEveryACLCommandHasAnOwner(t *testing.T) {
-	local := strings.Fields("SetAuthMethod DeleteAuthMethod SetBindingRule DeleteBindingRule Login " + // each datacenter has its own
+	local := strings.Fields("SetAuthMethod DeleteAuthMethod SetBindingRule DeleteBindingRule Login " + // each datacenter has its own objects of these kinds
 		"Bootstrap " + // rejected by Router.unsupported
 		"Install DeleteExpired Replicate DescribeReplication SyncReplication ResetReplication") // tasks of the local leader
 	table := state.NewMachine().View().ACL

@@ -84,7 +84,8 @@ func TestLocalObjects(t *testing.T) {
 		p.write("local", createManager(4, "global", false), "anonymous token lacks")
 		p.write("root", &acl.SetAuthMethod{Method: acl.AuthMethod{Locality: "global"}}, textGlobalMethod)
 
-		// Deleting an auth method also deletes the tokens of the primary's method of that name.
+		// Deleting an auth method in the secondary also deletes the replicated tokens of the
+		// primary's auth method with the same name.
 		method, login := &acl.SetAuthMethod{Create: true, Method: acl.AuthMethod{Name: "m"}}, createManager(5, "login", false)
 		login.Token.AuthMethod = "m"
 		primary.log(method)
