@@ -8,7 +8,8 @@ import (
 )
 
 // admit is the WAN pool's [gossip.MergeFunc]. It rejects a merge if the two pools have different
-// clusters under the same datacenter name, and a server of each cluster responds.
+// clusters under the same datacenter name, and a server of each cluster responds. The servers of
+// both pools count as one cluster if they have a server, a cluster ID or a LAN pool in common.
 func (p *Pool) admit(pool *gossip.Pool, remote []gossip.Member) error {
 	local := liveByDatacenter(pool.Members())
 	for dc, theirs := range liveByDatacenter(remote) {

@@ -18,8 +18,9 @@ const claimEvent = 1
 // Requests for the datacenter go only to the holder.
 type claim struct {
 	Datacenter, Cluster string
-	// Term increases each time another cluster takes over the name. Zero means that the claim is
-	// only a guess, because this server has seen several clusters under the name from the start.
+	// Term increases each time another cluster takes over the datacenter name. It is zero if this
+	// server has only guessed the holder, because it has seen several clusters under the name from
+	// the start.
 	Term uint64
 
 	// awaited is the time until which the cluster keeps the name even without a live server. It is
@@ -35,8 +36,8 @@ func (c claim) beats(other claim) bool {
 
 // excluded reports whether the cluster of m must not get its datacenter's name, because the current
 // holder has superseded that cluster through a recovery. That applies even if the holder's servers
-// have failed, as they may only be restarting. If there is no holder yet, m is compared with all
-// clusters of the datacenter.
+// have failed, as they may only be restarting. If no cluster holds the name yet, m is excluded if
+// any cluster of its datacenter has superseded it.
 func excluded(m gossip.Member, members []gossip.Member, holder string) bool {
 	return cluster(m) != holder && slices.ContainsFunc(members, func(other gossip.Member) bool {
 		return (holder == "" || cluster(other) == holder) && datacenter(other) == datacenter(m) && other.Succeeds(m)
@@ -51,7 +52,7 @@ func chooseHolders(members []gossip.Member, previous map[string]claim) map[strin
 	present := func(m gossip.Member) bool {
 		return alive(m) || (held(m) && previous[datacenter(m)].isAwaited())
 	}
-	barred := map[string]bool{} // the result of excluded, by cluster ID
+	barred := map[string]bool{} // caches the results of the function excluded, by cluster ID
 	for _, m := range members {
 		barred[cluster(m)] = excluded(m, members, previous[datacenter(m)].Cluster)
 	}
@@ -74,8 +75,9 @@ func chooseHolders(members []gossip.Member, previous map[string]claim) map[strin
 	return holders
 }
 
-// resolveConflicts prunes the superseded members that are no longer alive, and decides conflicts
-// between two live clusters with the same datacenter name.
+// resolveConflicts removes the hidden members (see view.superseded) from the pool once they are no
+// longer alive. If two live clusters use the same datacenter name, it also decides which of them
+// keeps the name.
 func (p *Pool) resolveConflicts(ctx context.Context) {
 	v := p.view()
 	p.saveKept(v)
@@ -117,8 +119,8 @@ func (p *Pool) contest(ctx context.Context, v *view, rival gossip.Member) {
 	}
 }
 
-// followClaims applies the claims that other servers broadcast, provided that this server can also
-// reach the claimed cluster.
+// followClaims applies other servers' announcements of which cluster holds a datacenter name,
+// provided that this server can reach that cluster too.
 func (p *Pool) followClaims(ctx context.Context) {
 	for {
 		select {
@@ -135,7 +137,8 @@ func (p *Pool) followClaims(ctx context.Context) {
 	}
 }
 
-// receive queues a claim for followClaims.
+// receive queues another server's announcement of which cluster holds a datacenter name, for
+// followClaims.
 func (p *Pool) receive(kind byte, _ uint64, payload []byte) {
 	var c claim
 	if kind == claimEvent && json.Unmarshal(payload, &c) == nil {
@@ -152,8 +155,9 @@ func (p *Pool) liveServers(c claim) []gossip.Member {
 	})
 }
 
-// adopt applies a claim, unless the current claim takes precedence. The higher term wins, and then
-// the higher cluster ID.
+// adopt records which cluster holds a datacenter name, unless the known claim to that name takes
+// precedence over c. The claim with the higher term wins, and at equal terms the one with the
+// higher cluster ID.
 func (p *Pool) adopt(c claim) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -25,9 +25,9 @@ func (p *Pool) keptPath() string {
 	return filepath.Join(p.config.DataDir, "serf", "kept-clusters.json")
 }
 
-// loadKept returns a claim for each cluster in the file at keptPath. After a restart, all servers
-// count as failed until they respond, so each claim keeps its name for holderGrace even without a
-// live server.
+// loadKept reads kept-clusters.json, and assigns each listed cluster its datacenter name again.
+// After a restart, all servers count as failed until they respond, so each such cluster keeps its
+// name for holderGrace even without a live server.
 func (p *Pool) loadKept() map[string]claim {
 	text, err := os.ReadFile(p.keptPath())
 	if err == nil {
@@ -43,8 +43,8 @@ func (p *Pool) loadKept() map[string]claim {
 	return claims
 }
 
-// saveKept updates the file at keptPath. A cluster stays in the file for as long as it holds its
-// datacenter name.
+// saveKept updates kept-clusters.json; see keptPath. A cluster stays in the file for as long as it
+// holds its datacenter name.
 func (p *Pool) saveKept(v *view) {
 	kept := map[string]string{}
 	for _, s := range v.members {

@@ -26,7 +26,7 @@ type keyRequest struct {
 	DryRun bool
 }
 
-// keyHolder is one member's response.
+// keyHolder is one gossip member's response to a keyring operation.
 type keyHolder struct {
 	Node   string
 	Server bool     `json:",omitempty"`
@@ -36,7 +36,8 @@ type keyHolder struct {
 
 // ChangeKeys applies a keyring operation in every datacenter. It activates or removes a key only
 // after a dry run has succeeded in all datacenters, because a datacenter that missed the change
-// would be cut off.
+// would be cut off. No separate step is needed for the WAN pool, because each server uses one
+// keyring for both pools. The counts for the WAN pool are derived from the servers' responses.
 func (f *Federation) ChangeKeys(ctx context.Context, token string, change api.KeyChange, key []byte) ([]api.DatacenterKeys, error) {
 	datacenters := []string{f.Pool.config.Datacenter}
 	if f.Pool.lan.Encrypted() {

@@ -6,8 +6,9 @@ const (
 	// reconnectInterval is the time between attempts to reach a failed server, or a local server
 	// that is missing from the pool.
 	reconnectInterval = 10 * time.Second
-	// holderGrace is how long a restarted server waits for a cluster in kept-clusters.json to
-	// respond, before another cluster may take its datacenter name.
+	// holderGrace is how long a restarted server waits for a response from a cluster that held a
+	// datacenter name before the restart (see [Pool.keptPath]), before another cluster may take its
+	// datacenter name.
 	holderGrace = 3 * reconnectInterval
 	// scanInterval is the minimum time between two scans of the LAN pool, which may have thousands of members.
 	scanInterval = 100 * time.Millisecond
@@ -16,10 +17,12 @@ const (
 	// leaveTimeout limits the wait for memberlist's broadcast of a leave, which would take several
 	// gossip intervals. A short wait is enough, because every member is also notified directly.
 	leaveTimeout = 100 * time.Millisecond
-	// maxWitnesses is the number of servers of one cluster that are probed to settle a conflict.
+	// maxWitnesses is the number of a cluster's servers that are probed to find out whether the
+	// cluster is running, if two clusters use the same datacenter name.
 	maxWitnesses = 16
-	// maxClaims is the capacity of the queue of received claims. Dropping further claims is
-	// harmless, because their senders repeat them.
+	// maxClaims is the capacity of the queue for other servers' announcements of which cluster
+	// holds a datacenter name. Dropping further announcements is harmless, because their senders
+	// repeat them.
 	maxClaims = 16
 	// directoryTimeout is how long a local server may take to list the datacenters.
 	directoryTimeout = 3 * time.Second

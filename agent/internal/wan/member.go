@@ -47,7 +47,8 @@ func Participates(m gossip.Member) bool {
 // wireMember converts a server of the LAN pool to its entry in the WAN gossip pool, with the
 // address at. The entry's name is NODE.DATACENTER/SUFFIX, where the suffix is a hash of the name,
 // node ID and address. A server that was replaced or moved therefore gets a new name, and does not
-// conflict with its old entry, which memberlist may still consider alive.
+// conflict with its old entry, which memberlist may still consider alive. memberlist cannot move a
+// live member, and at WAN timing it takes up to a minute to declare one dead.
 func wireMember(lan gossip.Member, at netip.AddrPort) gossip.Member {
 	name := lan.Name + "." + datacenter(lan)
 	sum := sha256.Sum256([]byte(name + " " + lan.ID + " " + at.String()))

@@ -55,6 +55,9 @@ type Pool struct {
 // fails, Open returns an error only if the configuration explicitly requires the WAN pool.
 // Otherwise it logs a warning, because earlier releases did not bind the port, and an upgraded
 // server must still start.
+//
+// The members from before a restart are listed as failed until they respond. Their datacenters
+// would otherwise be unknown for a while, and a rotation of the gossip key would skip them.
 func Open(cfg Config) (*Pool, error) {
 	c := cfg.Agent
 	p := &Pool{config: c, lan: cfg.LAN, logger: cfg.Logger, reconnect: cmp.Or(cfg.Reconnect, reconnectInterval), current: &view{}}

@@ -18,10 +18,11 @@ type view struct {
 	holders map[string]claim
 	// members lists the servers of all datacenters, without the superseded entries.
 	members []Server
-	// servers are the members that may receive requests, by datacenter.
+	// servers are the members that may receive requests, by datacenter. A server without a cluster
+	// ID is included only if no server of its datacenter has one.
 	servers map[string][]Server
-	// superseded lists the hidden entries: servers of a cluster that does not hold its datacenter
-	// name, and older entries with the name or node ID of a listed server.
+	// superseded lists the gossip members that the view hides: servers of a cluster that does not
+	// hold its datacenter name, and older entries with the name or node ID of a listed server.
 	superseded []gossip.Member
 }
 
@@ -80,9 +81,10 @@ func (p *Pool) view() *view {
 	if p.gossip == nil {
 		return p.current
 	}
-	// Self is called only to wait for the member table's lock, which is held until all subscribers,
-	// including p.stale, have been notified of a change. Otherwise another subscriber could wake up
-	// first, and get the view from before the change.
+	// Call Self only to wait for the lock of the member table. That lock is held until all
+	// subscribers, including p.stale, have been notified of a change. Without the wait, another
+	// subscriber could wake up first, and get the view from before the change. Otherwise another
+	// subscriber could wake up first, and get the view from before the change.
 	p.gossip.Self()
 	select {
 	case <-p.stale:
