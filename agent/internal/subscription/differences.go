@@ -2,7 +2,8 @@ package subscription
 
 // Join encodes a list of differences as the body of one response. A single difference is returned
 // as it is, without a copy, because it can be a whole result that many agents receive. A list of
-// any other length begins with a checksum of zero, which no single difference does.
+// any other length begins with a checksum of zero. No single difference begins that way, so the
+// receiver can tell the two forms apart.
 func Join(differences [][]byte) []byte {
 	if len(differences) == 1 {
 		return differences[0]

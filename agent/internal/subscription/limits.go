@@ -5,7 +5,7 @@ const (
 	// size of one query with its token.
 	MaxQueries    = 16384
 	MaxQueryBytes = 1 << 10
-	// sharedBytes is the size from which [Writer] sends a part of an event as a reply of its own,
-	// without copying it. Writer also sends its buffer when that reaches this size.
+	// sharedBytes is the size at which [Writer] sends its buffer as a reply. A part of an event
+	// that is at least this large is sent as a reply of its own, which avoids copying it.
 	sharedBytes = 16 << 10
 )

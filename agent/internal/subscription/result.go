@@ -50,7 +50,8 @@ func (r *Result) Memory() int {
 	return state.AnswerSize(r.Value) + perEntry*r.Len()
 }
 
-// split separates a value into its head and its entries.
+// split separates a query's result into its list of service entries and its head, which holds
+// everything else.
 func split(value any) (head any, entries []health.Entry) {
 	switch v := value.(type) {
 	case []health.Entry:
@@ -65,7 +66,8 @@ func split(value any) (head any, entries []health.Entry) {
 	return value, nil
 }
 
-// join reverses split. It may modify head.
+// join combines the head and the service entries that split has separated into a query's result. It
+// may modify head.
 func join(head any, entries []health.Entry) any {
 	if len(entries) == 0 {
 		return head
@@ -77,7 +79,8 @@ func join(head any, entries []health.Entry) any {
 	return entries
 }
 
-// seal computes r.Sum and r.Bytes from the encoded head and the digests of the entries.
+// seal computes the checksum r.Sum and the size r.Bytes of a result, from its entries and from
+// head, which encodes the rest of the result.
 func (r *Result) seal(head []byte) {
 	h := sha256.New()
 	first := sumOf(head)

@@ -71,7 +71,7 @@ func TestRandomChanges(t *testing.T) {
 			case n%7 == 2:
 				list[0], list[i] = list[i], list[0]
 			case n%7 == 3:
-				list[i].Service = new(*list[i].Service) // as a traffic policy does
+				list[i].Service = new(*list[i].Service) // copy the instance, as applying a traffic policy does
 			default:
 				list = slices.Delete(list, i, i+1)
 			}

@@ -13,7 +13,8 @@ type Request struct {
 	// ID identifies the subscription. It is random, so that no other agent can guess it and change
 	// the subscription.
 	ID [16]byte
-	// Serial rises with each request.
+	// Serial numbers the requests of one subscription in increasing order, so that the server can
+	// confirm each of them.
 	Serial uint64
 	Remove []uint64
 	Add    []Query
@@ -51,7 +52,9 @@ const (
 type Event struct {
 	Kind   Kind
 	Number uint64
-	// Index and Changed are as in [state.Answer], and Epoch and Filtered as in [mvcc.Meta].
+	// Index and Changed are the result's index and last-modified index; see [state.Answer]. Epoch
+	// changes with each snapshot restore, and Filtered reports that ACLs have removed rows; see
+	// [mvcc.Meta].
 	Index, Changed, Epoch uint64
 	Filtered              bool
 	Parts                 [][]byte
