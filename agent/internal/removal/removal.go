@@ -132,13 +132,15 @@ type voter struct {
 	stopping bool
 	// fresh is true if the voter has lost its Raft state, so that the leader ignores its responses.
 	fresh bool
-	// silent is true if the voter is fresh, or has not responded for SilentFor.
+	// silent is true if the voter has lost its Raft state, or has not responded to the leader for
+	// SilentFor.
 	silent bool
 	// acknowledged is true if the voter has responded to a request that was sent during the check.
 	acknowledged bool
 }
 
-// whyDown completes a sentence about a voter that does not count.
+// whyDown says why a voter does not count toward the quorum. The text follows the voter's name in
+// an error message.
 func (v voter) whyDown() string {
 	switch {
 	case v.status == gossip.None:

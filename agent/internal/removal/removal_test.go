@@ -14,8 +14,8 @@ import (
 // server describes a follower as gossip and Raft see it.
 type server struct {
 	status gossip.Status
-	// contact is the age of its last response at the start of the test, or negative if there was
-	// none. Unless it is mute, it responds to the heartbeats of Verify.
+	// contact is the age of the follower's last response at the start of the test, or negative if
+	// there was none. Unless the follower is mute, it responds to the heartbeats of Verify.
 	contact                                    time.Duration
 	mute, stopping, fresh, nonvoter, departing bool
 }
@@ -150,7 +150,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// Either of two healthy followers may go, but not both, because the third is dead.
+// Either of two healthy followers may be removed, but not both, because the third follower is dead.
 func TestConcurrentRemovals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		guard, c := newGuard(healthy, healthy, dead)
