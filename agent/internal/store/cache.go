@@ -21,8 +21,8 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 	if s.cache != nil {
 		return (*discovery.Cache)(s.cache).TryRead(o, q)
 	}
-	// Leave the special cases to Read. For example, a server that lags behind the leader sends its
-	// stale reads to another server.
+	// Leave the special cases to Read: a query for another datacenter, the agent's recovery token,
+	// and a server that lags behind the leader, which sends its stale reads to another server.
 	if s.isRemote(o.Datacenter) || s.Behind() != nil || s.rejectRecovery(o.Token) != nil {
 		return nil, meta, false
 	}
@@ -41,7 +41,8 @@ func (u uncached) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvc
 	return u.store.read(ctx, o, q)
 }
 
-// through is a reader that sends each read to from by way of the discovery cache's ReadThrough.
+// through is a reader that adds the discovery cache's fallbacks to the reader in the field from;
+// see [forward.Copies.ReadThrough].
 type through struct {
 	cache *forward.Copies
 	from  forward.Reader

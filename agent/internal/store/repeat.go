@@ -54,8 +54,8 @@ func (s *Store) applyOnce(ctx context.Context, w writer, o mvcc.WriteOptions, cm
 			case a.Renewal && code != mvcc.Timeout:
 				return false, err
 			default:
-				// The failure of this attempt says nothing about the earlier ones, so the outcome
-				// remains unknown.
+				// This repetition has failed, which says nothing about whether an earlier attempt
+				// took effect. The write's outcome therefore remains unknown.
 				return code != mvcc.ShuttingDown && code != mvcc.NotUpgraded, unknown
 			}
 		},
@@ -80,8 +80,8 @@ func recallOf(cmd any) any {
 		return c // the leader never executes a repeated batch
 	case *znode.Write:
 		if len(c.Batches) > 1 {
-			// If the first attempt is not in the log, this empty write runs instead, and its result
-			// has no outcomes.
+			// The leader returns the first attempt's result if that attempt is in the log.
+			// Otherwise it executes this empty write, which changes nothing and returns no results.
 			return new(znode.Write)
 		}
 	}

@@ -18,10 +18,12 @@ func (s *Store) View(ctx context.Context, mode mvcc.Mode) (*state.View, error) {
 	return view, err
 }
 
-// Latest returns this server's newest state, even while it must not be served.
+// Latest returns this server's newest state, without the checks that decide whether the state may
+// be served to clients.
 func (s *Store) Latest() *state.View { return s.config.Replica.Machine.View() }
 
-// Trusted returns an error while this server must not serve its state.
+// Trusted returns an error while this server must not serve its state, because that state is known
+// to differ from the other servers'.
 func (s *Store) Trusted() error { return s.config.Replica.Trusted() }
 
 // Behind returns an error while this server is in contact with a leader, but does not keep up with
