@@ -21,7 +21,8 @@ const (
 	// abandonGrace is how long an abandoned write can still take effect: an attempt that was already sent lives for
 	// a second and two round trips. Faults that delay a disconnection or a ping extend that without a fixed bound.
 	abandonGrace = 1100 * time.Millisecond
-	// longSession is a ZooKeeper session timeout with which a write waits for a leader as long as any other.
+	// longSession is a ZooKeeper session timeout that is long enough for a ZooKeeper write to wait
+	// for a leader as long as the writes of other protocols do.
 	longSession = 15 * time.Second
 )
 
@@ -75,7 +76,7 @@ func (h *history) dialAll(ctx context.Context, s *server, etcd []etcdStore) []st
 // trip to the length of an election. During the faults, such writes must take effect at most once,
 // and must not disturb other clients.
 func (c *clients) startAbandoning(etcd []etcdStore) {
-	r := rand.New(rand.NewPCG(c.seed, 0)) // a further stream would change the faults of the fixed seeds
+	r := rand.New(rand.NewPCG(c.seed, 0)) // another generator from the history would change the faults of the fixed seeds
 	c.running.Go(func() {
 		for sleep(c.load, upTo(r, time.Second)) {
 			ctx, cancel := context.WithCancel(c.load)
@@ -103,7 +104,7 @@ func (h *history) abandonWrites(r *rand.Rand) {
 	etcd, i := h.dialEtcd(), r.IntN(len(h.servers))
 	isolated, other := h.servers[i], h.servers[(i+1)%len(h.servers)]
 	var stores, elsewhere []store
-	for range 6 { // enough for batches
+	for range 6 { // enough clients that their writes are batched
 		stores, elsewhere = append(stores, h.dialAll(ctx, isolated, etcd)...), append(elsewhere, h.dialAll(ctx, other, etcd)...)
 	}
 	if len(stores) != len(elsewhere) {
@@ -116,7 +117,9 @@ func (h *history) abandonWrites(r *rand.Rand) {
 	h.trace.add("FAULT isolate until its writes are abandoned: %s", isolated.name)
 	h.setIsolated(isolated, h.network.Cut)
 
-	// Early writes are sent to the leader, whereas late ones wait for a ping. One client stays, and may share a batch.
+	// Writes that start soon after the isolation are sent to the leader at once. Writes that start
+	// later first wait for a ping. One etcd client keeps waiting, and its write may share a batch
+	// with an abandoned one.
 	var staying, writers sync.WaitGroup
 	var overtaken atomic.Int64
 	late := abandonTime + upTo(r, abandonTime)

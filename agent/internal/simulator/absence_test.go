@@ -114,7 +114,9 @@ func (h *history) restartSurvivors() {
 		s.start()
 	}
 	h.checkService()
-	// A percentage needs a newer protocol version than any other data proves.
+	// Set a traffic percentage, which needs a newer protocol version than any other data in the
+	// state. The write succeeds only if the state has recorded that the lost server supports that
+	// version.
 	h.awaitRequest(h.leaderOrAny(), "PUT /v1/traffic/probe", `{"Weights": [{"ServiceID": "a", "Percent": 5}]}`)
 }
 

@@ -25,7 +25,7 @@ func (d *discovery) checkBadNews() {
 		{"PUT /v1/agent/check/register", `{"Name": "probe", "ServiceID": "#", "TTL": "1h"}`},
 		{"PUT /v1/agent/service/deregister/#", ""},
 	}
-	var owner token // of the instances and the bridge
+	var owner token // the token of the instances and of the bridge
 	if d.with[withACLs] {
 		owner = d.createToken(`{"Policies": [{"Name": "global-management"}]}`)
 	}
@@ -34,7 +34,8 @@ func (d *discovery) checkBadNews() {
 		d.model[c.name+"-"+id] = d.newAddress()
 		send("PUT /v1/agent/service/register?token="+owner.SecretID, registration(id, d.model[c.name+"-"+id]))
 	}
-	// An agent that missed the announcement of a restore repairs the catalog at its next full sync.
+	// Wait longer if there was a restore. An agent that missed the announcement of the restore
+	// repairs the catalog only at its next full sync.
 	d.awaitModel(agents, catchUpTime+time.Duration(min(d.reference.last().restores, 1))*2*time.Minute)
 	if d.with[withACLs] {
 		d.revoke(c, owner)

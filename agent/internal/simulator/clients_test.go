@@ -111,7 +111,7 @@ type clients struct {
 	checks  []func() error // succeed once all watches and features are current
 }
 
-// repeat calls do at random intervals until the load ends.
+// repeat calls do at random intervals until the clients stop.
 func (c *clients) repeat(interval time.Duration, do func(*rand.Rand)) {
 	random := c.random()
 	c.running.Go(func() {
@@ -165,7 +165,8 @@ func (c *clients) startWatch(connect func(*rand.Rand) store, watch func(string, 
 	})
 }
 
-// finish waits for the load to end, and for all watches to deliver the last change.
+// finish waits until the clients have stopped, and until all watches have delivered the last
+// change.
 func (c *clients) finish() {
 	c.running.Wait()
 	for _, check := range c.checks {

@@ -139,7 +139,7 @@ func (c *clients) registerNode(r *rand.Rand) {
 	ctx, cancel := context.WithTimeout(c.load, requestTime)
 	defer cancel()
 	names := []string{"İzmir", "izmir", "ΚΟΜΒΟΣ"}
-	if c.reference.current().Protocol() > oldProtocol { // earlier entries keep the fault of 0.4, and can make servers diverge
+	if c.reference.current().Protocol() > oldProtocol { // under the old protocol, these names trigger a bug of 0.4 that makes servers diverge
 		names = append(names, "κομβος")
 	}
 	_, _ = c.request(ctx, pick(r, c.servers...), "PUT /v1/catalog/register", fmt.Sprintf(

@@ -78,7 +78,7 @@ func (r *recoveries) rehearsalBesideItsOriginal() {
 	r.copyRunning([]*server{pick(r.rand, r.servers...)}, []*server{host})
 	host.node = host.name // so that gossip rejects it before it finds the leader
 	host.prepareAsSurvivor()
-	if r.seed%2 == 0 { // it misses the original at its start
+	if r.seed%2 == 0 { // the copy does not reach the original when it starts
 		r.separate(2*time.Second, host)
 	}
 	host.start()

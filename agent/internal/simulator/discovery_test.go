@@ -26,8 +26,9 @@ const (
 	clientAgents = 8
 	// drainedID is the instance that [withTraffic] drains.
 	drainedID = "i1"
-	// changeTime is how long registrations change after a fault has begun, and catchUpTime how long
-	// answers may then stay out of date, if the fault leaves a way to a quorum or has ended.
+	// changeTime is how long the test keeps changing registrations after a fault has begun.
+	// catchUpTime is how long DNS answers may then stay out of date. It counts from the end of the
+	// fault if the fault leaves the agents no way to a quorum.
 	changeTime  = 4 * time.Second
 	catchUpTime = 20 * time.Second
 )
@@ -310,7 +311,8 @@ func (d *discovery) awaitCopies() {
 	d.await("every agent's copy equals the server's result", badNewsTime, func() error {
 		want, err := d.request(d.ctx, d.leaderOrAny(), "GET /v1/health/service/web", "", nil)
 		for _, c := range d.clients {
-			// A blocking query for an old index returns the subscription's copy at once.
+			// A stale blocking query with an old index returns at once, with the result that the
+			// agent has from its subscription.
 			got, failed := d.request(d.ctx, c, "GET /v1/health/service/web?stale&index=1", "", nil)
 			if err = errors.Join(err, failed); err == nil && got.body != want.body {
 				return fmt.Errorf("%s has %s instead of %s", c.name, got.body, want.body)

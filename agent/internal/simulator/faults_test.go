@@ -128,7 +128,7 @@ func (n *nemesis) stallConnections(s *server, r *rand.Rand) {
 func (n *nemesis) strandWrites(s *server, _ *rand.Rand) {
 	const d = 10 * time.Second
 	stores := []store{consulStore{n.history, s}, n.dialEtcd()[slices.Index(n.servers, s)]}
-	n.write(n.ctx, stores[0], "/stranded", unique()) // the next writes need no ping
+	n.write(n.ctx, stores[0], "/stranded", unique()) // reads the leader's clock, so that the next writes are sent without a ping
 	for _, other := range n.servers {
 		n.network.CutFor(s.name, other.name, d)
 	}
@@ -190,7 +190,8 @@ func (n *nemesis) cycle(s *server, r *rand.Rand, stop func(*process), prepare fu
 		return
 	}
 	stop(p)
-	// An agent that gives up on a hung Raft leaves its files locked until its process exits.
+	// Crash the process before its shutdown times out. An agent that stops waiting for a hung Raft
+	// node leaves its files locked until its process exits.
 	kill := time.AfterFunc(consensus.DrainTimeout-time.Second, p.crash)
 	<-p.ended
 	kill.Stop()
@@ -251,7 +252,8 @@ func (n *nemesis) changeMembers(change func()) {
 		return
 	}
 	change()
-	// The health report must be newer than the change.
+	// Wait before checking the cluster's health, so that Autopilot's report is newer than the
+	// change.
 	if sleep(n.ctx, 5*time.Second) && n.healthy() == nil && len(n.present()) == len(n.servers) {
 		n.mu.Lock()
 		defer n.mu.Unlock()

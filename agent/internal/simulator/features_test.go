@@ -42,9 +42,9 @@ var features = map[string]int{
 
 const (
 	managementToken = "11111111-2222-4333-8444-000000000000"
-	// smallLimit lets a few hundred rows fill the servers.
+	// smallLimit is a memory limit in bytes that a few hundred rows fill.
 	smallLimit = 2 << 20
-	// oldProtocol is that of release 0.4.
+	// oldProtocol is the protocol version of release 0.4.
 	oldProtocol = 8
 )
 
@@ -148,7 +148,7 @@ func (c *clients) startFeatureClients(etcd []etcdStore) {
 			}
 		})
 	}
-	if c.with[withFullMemory] { // keeps the servers close to their limit, on either side
+	if c.with[withFullMemory] { // keep the data just above or just below the memory limit
 		c.repeat(500*time.Millisecond, func(r *rand.Rand) {
 			ctx, cancel := context.WithTimeout(c.load, requestTime)
 			defer cancel()
@@ -232,7 +232,8 @@ func (c *clients) corruptRow() {
 	})
 	c.checks = append(c.checks, func() error {
 		for _, s := range c.present() {
-			// A backup makes the server verify its rows, which it otherwise does every five minutes.
+			// Saving a snapshot makes the server verify its rows against the state hash, which it
+			// otherwise does only every five minutes.
 			backup, err := c.request(c.ctx, s, "GET /v1/snapshot?stale", "", nil)
 			if err != nil {
 				return err

@@ -17,10 +17,12 @@ import (
 )
 
 const (
-	// ttl is that of keys and etcd leases. Sessions end after twice their TTL, so they have half.
+	// ttl is the TTL of the test's keys and etcd leases. Sessions end after twice their TTL, so
+	// they get half of this value.
 	ttl       = 4 * time.Second
 	lockDelay = 2 * time.Second
-	// renewInterval leaves room for renewals that a fault delays.
+	// renewInterval is the time between two renewals. It is short enough that a fault can delay
+	// some of them without an expiry.
 	renewInterval = 500 * time.Millisecond
 	// lateness is how long after its TTL a lease may end in a healthy cluster.
 	lateness = time.Second
@@ -41,7 +43,7 @@ type lease struct {
 	rewritten bool
 	abandon   func() // may be nil
 
-	granted            int // position of the reference before the grant
+	granted            int // the number of the committed state before the lease was granted
 	renewed, abandoned time.Time
 }
 

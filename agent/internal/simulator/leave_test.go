@@ -60,7 +60,8 @@ func TestShrinkingIsNotDelayed(t *testing.T) {
 	})
 }
 
-// Three servers are replaced, but the new ones cannot apply the log yet.
+// Three servers leave to be replaced, but the new servers cannot apply the log yet. At least one
+// old server must remain a voter, because it has the only copy of the data.
 func TestLeaveKeepsTheLastCopies(t *testing.T) {
 	t.Parallel()
 	runHistory(t, 0, func(h *history) {
@@ -81,7 +82,7 @@ func TestLeaveKeepsTheLastCopies(t *testing.T) {
 			h.fail("the second of three voters has not left")
 		}
 		last := old[2]
-		h.awaitRequest(last, "PUT /v1/kv/other", "") // the departed servers have taken no quorum with them
+		h.awaitRequest(last, "PUT /v1/kv/other", "") // the cluster must still have a quorum after the leaves
 		giveUp(last)
 		if _, err := h.request(h.ctx, last, "PUT /v1/agent/leave", "", nil); err == nil || !strings.Contains(err.Error(), "stops without leaving") {
 			h.fail("the last leave returned %v", err)
@@ -100,7 +101,8 @@ func TestLeaveKeepsTheLastCopies(t *testing.T) {
 	})
 }
 
-// The last two voters leave one right after the other. The second must outlast the removal of the first.
+// The last two voters leave one right after the other. The second must keep running until the
+// removal of the first is committed.
 func TestOverlappingLeavesKeepAQuorum(t *testing.T) {
 	t.Parallel()
 	runHistory(t, 0, func(h *history) {
@@ -156,7 +158,8 @@ func TestSimultaneousLeavesKeepTheLastCopies(t *testing.T) {
 			h.fail("all voters have left before their successor had the data")
 			return
 		}
-		// The hosts of those that left are deleted. One that stayed has the data, but may need a recovery for a quorum.
+		// Suppose that the hosts of the servers that left are deleted. A server that stayed a voter
+		// still has the data, but may need a recovery to regain a quorum.
 		crashAll(successor)
 		survivor := old[slices.Index(stayed, true)]
 		h.servers = []*server{survivor}

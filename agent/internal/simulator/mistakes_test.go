@@ -67,14 +67,16 @@ func (s *server) prepareFrom(backup string) {
 	}
 }
 
-// begin leaves the cluster healthy, or recovers it from a snapshot or from a survivor. One former server may be back first.
+// begin prepares the cluster that must survive. It leaves the cluster healthy, or recovers it from
+// a snapshot or from a surviving server. One server of the old cluster may already be running again
+// at that time.
 func (m *mistakes) begin(all []*server) {
 	m.await("a token is created", convergeTime, func() error {
 		_, err := m.request(m.ctx, m.leaderOrAny(), "PUT /v1/acl/token", `{"ServiceIdentities": [{"ServiceName": "web"}]}`, &m.token)
 		return err
 	})
 	backup := m.oldBackup()
-	m.awaitRequest(m.leaderOrAny(), "PUT /v1/acl/token", "{}") // the table is newer than the backup
+	m.awaitRequest(m.leaderOrAny(), "PUT /v1/acl/token", "{}") // makes the ACL table newer than the backup
 	for _, c := range m.clients {
 		m.awaitRequest(c, m.tokenRead(), "")
 	}

@@ -1,6 +1,7 @@
 package simulator
 
-// This file runs applications on hosts, and does to them what operators do every day. truth_test.go judges the result.
+// This file simulates applications on hosts, and the changes that operators make to them every day.
+// truth_test.go checks the resulting catalog.
 
 import (
 	"bufio"
@@ -18,7 +19,7 @@ import (
 )
 
 const (
-	// operationsTime is how long the hosts change.
+	// operationsTime is how long the test keeps changing the hosts and their applications.
 	operationsTime = 3 * time.Minute
 	probeTimeout   = 3 * time.Second
 	// ownCheck is the name of the check that tests an application. Its other checks use ports from sidecarPort on, and pass.
@@ -164,7 +165,7 @@ func (o *appHost) report() {
 			o.mu.Unlock()
 			if reports {
 				ctx, cancel := context.WithTimeout(o.h.ctx, 100*time.Millisecond)
-				_, _ = o.h.request(ctx, o.server, "PUT /v1/agent/check/pass/"+id, "", nil) // it may not be registered
+				_, _ = o.h.request(ctx, o.server, "PUT /v1/agent/check/pass/"+id, "", nil) // ignore errors, because the check may not be registered
 				cancel()
 			}
 		}
@@ -414,7 +415,7 @@ func (o *appHost) interrupt(how string, length time.Duration, meanwhile func()) 
 	case how == "kill":
 		p.crash()
 	case how == "stop" && !o.isServer() && p.agent.CheckRejoin(o.h.ctx) == nil:
-		_ = p.agent.Leave(o.h.ctx) // it fails only with the history
+		_ = p.agent.Leave(o.h.ctx) // fails only if the test run has ended
 	default:
 		p.agent.AnnounceStop()
 		p.stop()

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// patientTime is how long a client waits that wants Muster's own error.
+	// patientTime is the timeout of a client that waits long enough to receive Muster's own error,
+	// instead of timing out first.
 	patientTime = 20 * time.Second
 	// promptElection is the time within which a new leader must appear for all writes to succeed.
 	promptElection = 5 * time.Second
@@ -65,7 +66,7 @@ func (h *history) overtakeWrites(r *rand.Rand) {
 	}
 	follower := pick(r, slices.DeleteFunc(h.present(), func(s *server) bool { return s == leader })...)
 	stores := []store{consulStore{h, follower}, h.dialEtcd()[slices.Index(h.servers, follower)]}
-	h.write(h.ctx, stores[0], key, unique()) // the next writes need no ping
+	h.write(h.ctx, stores[0], key, unique()) // reads the leader's clock, so that the next writes are sent without a ping
 	h.trace.add("FAULT isolate until its writes are overtaken: %s", follower.name)
 	for _, s := range h.servers {
 		h.network.Cut(follower.name, s.name)
@@ -96,7 +97,7 @@ func (h *history) checkElection() {
 	for _, s := range others {
 		stores = append(stores, consulStore{h, s})
 		if i := slices.Index(h.servers, s); i >= 0 {
-			stores = append(stores, etcd[i], etcd[i], etcd[i]) // enough for a batch
+			stores = append(stores, etcd[i], etcd[i], etcd[i]) // enough etcd clients that their writes are batched
 		}
 	}
 	var writers sync.WaitGroup

@@ -27,7 +27,7 @@ func (c *clients) startRecipes(etcd []etcdStore, tree zooKeeperStore) {
 			do(ctx, r)
 		})
 	}
-	for range 2 { // so that they compete
+	for range 2 { // two clients of each kind, so that they compete
 		limited(time.Second, c.compareAndSet)
 		limited(2*time.Second, func(ctx context.Context, r *rand.Rand) { c.holdEtcdLock(ctx, r, etcd) })
 	}

@@ -78,7 +78,7 @@ func runStory(t *testing.T, name string, size int, story func(*recoveries)) {
 // formOnSevenHosts creates seven hosts, and forms a cluster on the first size of them. All agents
 // have all seven addresses in retry_join.
 func (h *history) formOnSevenHosts(size int, features map[string]bool) (all []*server) {
-	h.reference.fail = func(string, ...any) {} // there are several logs
+	h.reference.fail = func(string, ...any) {} // disable the comparison with one log, because the logs diverge
 	h.with = features
 	h.retryJoin = `retry_join = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5", "10.0.0.6", "10.0.0.7"]`
 	h.addServers(2, 2, 2, 2, 2, 2, 2)
@@ -228,7 +228,8 @@ func (r *recoveries) simultaneous() {
 	r.continueOn(time.Second, hosts...)
 }
 
-// A peers file lists a lagging survivor, an empty replacement, and the survivor with all writes, which starts last.
+// In this scenario, peers.json lists three servers: a survivor that lags, an empty replacement, and
+// a survivor with all writes, which starts last.
 func (r *recoveries) severalSurvivors() {
 	lagging, current, empty := r.all[0], r.all[1], r.all[3]
 	crashAll(lagging)
@@ -289,7 +290,8 @@ func (r *recoveries) repeated() {
 	}
 }
 
-// The operator follows the message of a stopped server, and undoes a recovery from an old snapshot.
+// In this scenario, an operator recovers from an old snapshot, and then undoes that recovery by
+// following the advice in a stopped server's error message.
 func (r *recoveries) undone() {
 	backup, former, attempt := r.backup(), r.all[:3], r.all[3]
 	r.checkWrites()
@@ -339,7 +341,8 @@ func (r *recoveries) rehearse(backup string, apart time.Duration) *server {
 	return host
 }
 
-// A production server is down when a rehearsal begins. It returns before or after the rehearsal becomes reachable.
+// In this scenario, a production server is down when an operator begins to test a recovery on a
+// copy of the data. The server returns before or after the test cluster becomes reachable.
 func (r *recoveries) rehearsal() {
 	backup, absent := r.backup(), pick(r.rand, r.servers...)
 	crashAll(absent)
@@ -361,7 +364,8 @@ func (r *recoveries) rehearsal() {
 	r.expectDoctor(host, "Two clusters are running")
 }
 
-// A rehearsal on a copy of a stopped member's directory reaches the cluster. It must not take that member's place.
+// In this scenario, an operator tests a recovery on a copy of a stopped server's directory, and the
+// copy reaches the production cluster. It must not take the stopped server's place.
 func (r *recoveries) copyOfAMember() {
 	member, host := pick(r.rand, r.servers...), r.all[6]
 	sleep(r.ctx, 2*time.Second)
@@ -428,7 +432,9 @@ func (r *recoveries) emptyCluster() {
 	for _, c := range r.clients {
 		r.awaitRequest(c, "PUT /v1/kv/elsewhere", "")
 	}
-	// An agent forwards requests before it has adopted the cluster, and would still return to the real servers.
+	// Wait until the doctor reports that the client agents have moved. An agent forwards requests
+	// to the empty cluster before it has adopted that cluster's ID, and until then it would still
+	// return to the real servers.
 	r.expectDoctor(r.leaderOrAny(), "that these agents belonged to: c1, c2")
 	startAll(real...)
 	sleep(r.ctx, 10*time.Second) // the servers of the two clusters have forgotten their first contact

@@ -33,7 +33,7 @@ type reference struct {
 type step struct {
 	*state.View
 	at       time.Time
-	restores int // up to this state
+	restores int // the number of snapshot restores up to this state
 	// znodeOps are the successful ZooKeeper operations of the entry. They are recorded because the
 	// znode store keeps no earlier versions.
 	znodeOps []znode.Op
@@ -90,7 +90,7 @@ func (r *reference) append(e *raft.Log) {
 			r.fail("entry %d moves the %s from %d to %d", e.Index, name, n[0], n[1])
 		}
 	}
-	if after.Protocol() > oldProtocol { // earlier entries keep their effect
+	if after.Protocol() > oldProtocol { // entries of the old protocol keep their old, faulty effect
 		r.checkNodeIDs(after)
 	}
 }

@@ -28,7 +28,7 @@ func TestRepairs(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", first+n), func(t *testing.T) {
 			t.Parallel()
 			runHistory(t, first+n, func(h *history) {
-				h.reference.fail = func(string, ...any) {} // a repair leaves the committed log
+				h.reference.fail = func(string, ...any) {} // disable the comparison with the committed log, from which a repair departs
 				h.with = map[string]bool{withACLs: h.seed%2 == 0}
 				h.addServers(2, 2, 2)
 				h.form()

@@ -102,7 +102,8 @@ func TestDisputeWaitsForTheAbsentVoter(t *testing.T) {
 	})
 }
 
-// Without writes or backups, no snapshot reveals the row.
+// A server must find and repair a row that is corrupt in memory even if it is idle. Without writes
+// or backups, it takes no snapshot that would reveal the corruption.
 func TestIdleServerRepairsCorruptRow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the race detector would report the corruption")

@@ -56,7 +56,7 @@ type server struct {
 	dialCheck   func(ctx context.Context, network, address string) (net.Conn, error)
 	boots       int
 
-	// These belong to the goroutine that injects faults.
+	// Only the goroutine that injects faults may use the following fields.
 	disk       *vfstest.Disk
 	multiplier int
 	busy       bool // a restart is in progress
@@ -66,8 +66,8 @@ type server struct {
 	// givenUp is set if the server may stop by itself: its cluster has been replaced, it is a copy, or it was told to leave.
 	givenUp atomic.Bool
 
-	process atomic.Pointer[process] // the current or last one
-	skew    atomic.Int64            // of the wall clock
+	process atomic.Pointer[process] // the current process, or the last one that ran
+	skew    atomic.Int64            // the error of the server's wall clock
 
 	// tamper changes entries before this server applies them.
 	tamper atomic.Pointer[func([]*raft.Log)]
@@ -141,12 +141,13 @@ func (s *server) start() {
 	}
 	cfg.MemoryBytes = 1 << 40 // a history must not depend on the machine
 	if cfg.Server && s.h.with[withFullMemory] {
-		cfg.MemoryBytes = smallLimit // less than a file may set
+		cfg.MemoryBytes = smallLimit // lower than a configuration file would accept
 	}
 	p := &process{server: s, host: s.h.network.Host(s.name, s.addr), ended: make(chan struct{})}
 	p.alive, p.die = context.WithCancel(context.Background())
 	s.disk.Before = p.beforeFileChange
-	// The DNS listener has no TLS. It is the only kind that needs no UDP socket beside it.
+	// DNS is served on the listener for DNS over TLS, although without TLS. That is the only kind
+	// of DNS listener that needs no UDP socket beside it.
 	sockets := listen.Sockets{HTTP: []net.Listener{p.listen(httpPort)}, DNSTLS: []net.Listener{p.listen(dnsPort)}}
 	if cfg.Server {
 		sockets.Server = p.listen(serverPort)
@@ -248,7 +249,7 @@ func (p *process) beforeFileChange(operation string) error {
 
 // beforeWrite delays or fails a write to the log, the term or the vote.
 func (p *process) beforeWrite() error {
-	if p.h.formed.Load() { // the bootstrap holds a mutex
+	if p.h.formed.Load() { // do not sleep during the bootstrap, which holds a mutex
 		delay := syncTime
 		if p.h.with[withSlowSyncs] { // the leader then sends entries before it has stored them
 			delay = slowSyncTime
@@ -262,7 +263,8 @@ func (p *process) beforeWrite() error {
 }
 
 func (p *process) beforeApply(entries []*raft.Log) {
-	// A crashed process counts too: it can still save a snapshot with the committed entries in its queue.
+	// Record the entries even if this process has crashed. It can still save a snapshot that
+	// includes the committed entries in its queue.
 	p.h.reference.applied(p.name, entries)
 	if tamper := p.tamper.Load(); tamper != nil {
 		(*tamper)(entries)

@@ -27,8 +27,8 @@ const (
 // target is the HTTP server that the shared node's checks probe.
 type target struct {
 	failing atomic.Bool
-	// healthySince is the position in the reference's states from which all instances of the target
-	// are registered.
+	// healthySince is the position, in the reference's list of states, of the first state in which
+	// all instances of the target are registered.
 	healthySince int
 }
 
@@ -39,7 +39,7 @@ func (h *history) usesSharedNode() bool { return h.with[withSharedNode] && !h.wi
 // prepareSharedNode starts the target, and registers its instances at different servers.
 func (h *history) prepareSharedNode() {
 	host := h.network.Host("target", netip.MustParseAddr("10.0.9.1"))
-	l, _ := host.Listen(80) // the host is new
+	l, _ := host.Listen(80) // cannot fail, because the host is new
 	web := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if h.target.failing.Load() {
 			w.WriteHeader(http.StatusInternalServerError)

@@ -42,7 +42,8 @@ const (
 	convergeTime = 30 * time.Second
 	// stepTime is the interval between two comparisons of the servers with the reference.
 	stepTime = 20 * time.Millisecond
-	// coveringHistories is the least -histories with which a run must reach every rare path.
+	// coveringHistories is the lowest value of the flag -histories at which a run must reach every
+	// code path in rarePaths.
 	coveringHistories = 12
 	// extraHistories is how many more histories may run to reach the remaining rare paths.
 	extraHistories = 300
@@ -152,7 +153,7 @@ type history struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
-	streams atomic.Uint64 // of random numbers
+	streams atomic.Uint64 // counts the random number generators that were created
 	leases  leases
 	writes  writes
 	target  target
@@ -344,7 +345,8 @@ func (h *history) compareServers() {
 				leaders = append(leaders, s.name)
 			}
 		}
-		// The first one is asked again, because it may have handed over during this loop.
+		// Two servers have reported that they lead. Ask the first one again, because it may have
+		// transferred its leadership while this loop ran.
 		if len(leaders) > 1 && h.leader() != nil && h.leader().name == leaders[0] {
 			h.fail("%v all hold the leader lease", leaders)
 		}

@@ -1,6 +1,7 @@
 package simulator
 
-// This file compares every committed state with what was true of the applications of operations_test.go.
+// This file compares every committed state with the actual condition of the applications that
+// operations_test.go simulates.
 
 import (
 	"slices"
@@ -14,7 +15,8 @@ const (
 	// writeTime is how long an agent's write can take, and electionTime how long writes can wait after a server has started.
 	writeTime    = 500 * time.Millisecond
 	electionTime = 10 * time.Second
-	// settleTime is how long the catalog may be wrong after a change. It covers three runs that time out.
+	// settleTime is how long the catalog may be wrong after a change. It covers three runs of a
+	// check that time out.
 	settleTime = 30 * time.Second
 )
 
@@ -33,7 +35,8 @@ type condition struct {
 
 func (c condition) isHealthy() bool { return c.offered && c.works && !c.down }
 
-// truth records that an application had a condition from the time since until its next truth.
+// truth records the actual condition of an application, from the time in the field since until the
+// application's next such record.
 type truth struct {
 	condition
 	since time.Time
@@ -59,7 +62,7 @@ func listingOf(s step, node, id string) (l listing) {
 	alive := s.Health.Check(node, health.SerfHealth)
 	l.nodeGone = alive == nil || alive.Status == health.Critical
 	hasFailed := func(c *health.Check) bool { return c.Name == ownCheck && c.Status == health.Critical }
-	answer, _ := s.Answer(&health.ServiceQuery{Service: "web"}, nil) // the query is valid
+	answer, _ := s.Answer(&health.ServiceQuery{Service: "web"}, nil) // cannot fail, because the query is valid
 	for _, e := range answer.Value.([]health.Entry) {
 		if e.Node.Name == node && e.Service.ID == id {
 			l.attributes = attributes{e.Service.Port, e.Service.Weights.Passing, strings.Join(e.Service.Tags, ",")}

@@ -22,7 +22,8 @@ const zooKeeperTimeout = 4 * time.Second
 // zooKeeperStore is a ZooKeeper client, which moves between servers by itself.
 type zooKeeperStore struct {
 	conn *zk.Conn
-	// close does not wait. A second conn.Close would block on a mutex, which stops the virtual clock.
+	// close closes the connection without waiting. A second conn.Close would block on a mutex,
+	// which would stop the virtual clock.
 	close func()
 }
 
