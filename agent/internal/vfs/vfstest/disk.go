@@ -29,7 +29,8 @@ type Disk struct {
 
 	mu    sync.Mutex
 	files map[string]*unsynced // the files with unsynced changes, by their current path
-	// names holds, for each path whose directory entry is unsynced, its earlier contents.
+	// names holds the earlier contents of each path whose creation, renaming or removal has not
+	// been synced, so that a power cut can undo the change.
 	names map[string][]content
 }
 
