@@ -14,7 +14,7 @@ import (
 const MinTimedDelay = time.Second
 
 // Delay is a lock delay: it prevents a key from being locked for some time after the session that
-// held the key has ended.
+// held the key has ended. It is stored as a row, so it survives a change of leader.
 type Delay struct {
 	Key string `codec:"Key"`
 	// Until is the time at which the delay ends, by the leader's clock, in Unix milliseconds.

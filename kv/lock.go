@@ -102,7 +102,8 @@ func (x *Txn) SessionGone(session string, deletes bool, delay time.Duration) {
 }
 
 // Refence gives every locked key the index of this transaction as its new fencing token. That
-// invalidates all tokens that were issued earlier.
+// invalidates all tokens that were issued earlier. A restore calls it, because a lock may have
+// changed hands after the snapshot was taken.
 func (x *Txn) Refence() {
 	for _, p := range x.held.Prefix("") {
 		e := *p.Row

@@ -4,11 +4,17 @@ import "sort"
 
 // Names of [Mark] rows. When a tombstone is reaped (removed), a mark keeps its index, so that the
 // index of a key or prefix never decreases.
+//
+// Marks do not accumulate, because a new mark replaces the older marks at all prefixes of the
+// deleted key. Earlier releases ignore the per-prefix marks in a snapshot. That is safe, because a
+// restore raises all indexes anyway.
 const (
-	// markReaped names the mark that is the minimum index of every prefix and every missing key.
+	// markReaped names the mark whose index is a lower bound for the index of every prefix and of
+	// every missing key.
 	markReaped = "reaped"
 	// markEmpty names the mark that is the minimum index of missing keys, and of prefixes without
-	// keys.
+	// keys. One mark is enough for all of them, because the next key that is written there has a
+	// higher index than any earlier deletion.
 	markEmpty = "empty"
 	// markPrefix begins the name of a mark for one key prefix. The index that such a mark stores is
 	// a lower bound for the last-modified index of that key prefix, and of each shorter prefix that
@@ -28,12 +34,12 @@ func (t Table) markIndex(name string) uint64 {
 	return 1
 }
 
-// reaped returns the highest index of any deletion whose tombstone has been reaped, or 1 if there
-// is none.
+// reaped returns the highest index of any deletion whose tombstone has been reaped (removed), or 1
+// if there is none.
 func (t Table) reaped() uint64 { return max(t.markIndex(markReaped), t.markIndex(markEmpty)) }
 
-// reapedBelow is like [Table.reaped], but counts only the deletions that affect prefix. The prefix
-// must have keys.
+// reapedBelow returns the highest index of the deletions below prefix whose tombstones have been
+// removed, like [Table.reaped] for the whole table. The prefix must have keys.
 func (t Table) reapedBelow(prefix string) uint64 {
 	last := t.markIndex(markReaped)
 	for _, m := range t.marks.Prefix(markPrefix+truncateForMark(prefix), nil) {
@@ -63,6 +69,9 @@ func (x *Txn) markLimit() int {
 // markDeletion preserves the index of a tombstone that is being removed. It stores the index in a
 // mark for the longest prefix of the tombstone's key that still has keys. The caller must also
 // raise markEmpty, which covers the longer prefixes that have no keys.
+//
+// Once the number of marks has reached limit, the index goes into markReaped instead, which raises
+// the index of every prefix.
 func (x *Txn) markDeletion(d *Tombstone, limit int) {
 	key := truncateForMark(d.Key)
 	var superseded []string
@@ -82,9 +91,10 @@ func (x *Txn) markDeletion(d *Tombstone, limit int) {
 	x.raise(markPrefix+key[:shared], d.Index)
 }
 
-// hasOlder reports whether an entry below the tree tombstone d is older than d. In that case, d
-// also determines the index of prefixes that are longer than its key. Only [Txn.addTombstone]
-// creates such a tombstone, and only if per-prefix marks are disabled.
+// hasOlder reports whether an entry whose key begins with that of d, the tombstone of a deleted
+// prefix, is older than d. In that case, d also determines the index of prefixes that are longer
+// than its key. Only [Txn.addTombstone] creates such a tombstone, and only if per-prefix marks are
+// disabled.
 func (x *Txn) hasOlder(d *Tombstone) bool {
 	for _, e := range x.entries.Peek().Prefix(d.Key, nil) {
 		if e.ModifyIndex < d.Index {

@@ -44,7 +44,7 @@ func reapAll() any { return reap(1 << 62) }
 func TestIndexChangesOnlyWithItsPrefix(t *testing.T) {
 	for seed := range uint64(40) {
 		r := rand.New(rand.NewPCG(seed, 3))
-		m := markedTable{Table: kv.NewTable(), since: seed % 2 * 150} // every other one is upgraded midway
+		m := markedTable{Table: kv.NewTable(), since: seed % 2 * 150} // every second seed enables per-prefix marks only midway
 		model, delays, watched := map[string]*kv.Entry{}, map[string]uint64{}, prefixes(r)
 		for range 400 {
 			before, old, cmd := m.Table, maps.Clone(model), randomCommand(r, model, m.index)

@@ -68,7 +68,7 @@ func randomCommand(r *rand.Rand, model map[string]*kv.Entry, index uint64) any {
 		}
 		return expire
 	case 30, 31, 32:
-		// Under a fence that holds, that of before, or none that ever was.
+		// Write with a fencing token that is current, outdated or was never issued.
 		guarded := &kv.Write{Lock: key, Fence: at, Op: kv.TxnOp{Verb: kv.VerbSet, Key: randomKey(r), Value: value}}
 		if e := model[key]; e != nil && e.Fence != 0 {
 			guarded.Fence = e.Fence - uint64(r.IntN(2))
@@ -233,7 +233,7 @@ func runModel(t *testing.T, r *rand.Rand, steps int) {
 	watched := prefixes(r)
 	last, lastOfKey := map[string]uint64{}, map[string]uint64{}
 	var sum mvcc.Sum
-	var index, greatest uint64 // of all fences
+	var index, greatest uint64 // greatest is the highest fencing token so far
 	for range steps {
 		index += 1 + uint64(r.IntN(3))
 		cmd := randomCommand(r, model, index)
@@ -263,7 +263,7 @@ func runModel(t *testing.T, r *rand.Rand, steps int) {
 		}
 		sum = sum.Add(j.Delta())
 		if again := checkReplay(t, before, table, j, sum); r.IntN(10) == 0 {
-			table = again // and what is derived from its rows
+			table = again // continue with the rebuilt table, to test its secondary indexes too
 		}
 
 		for i, p := range watched {
@@ -293,7 +293,8 @@ func runModel(t *testing.T, r *rand.Rand, steps int) {
 			}
 			lastOfKey[p] = keyIndex
 		}
-		// Entries of the model are made anew only by what changes them.
+		// The model replaces an entry only when a command changes it, so the next round can compare
+		// pointers.
 		model = next
 	}
 }

@@ -17,7 +17,7 @@ func NewPurge(key string, tree bool) *Purge {
 	return p
 }
 
-// Entry returns an entry without its value.
+// Entry returns e without its value, for use in the history after a purge.
 func (p *Purge) Entry(e *Entry) *Entry {
 	if e == nil || len(e.Value) == 0 {
 		return e

@@ -296,7 +296,7 @@ func TestKeys(t *testing.T) {
 		{"a", "\x00", []string{"a", "a/", "a/b/1", "a/b/2", "a/c", "ab"}},
 		{"\x00", "\xff", []string{"\x00\xff"}},
 		{"é", "/", []string{"é/"}},
-		{"\xc3", "\xa9", []string{"é"}}, // bytes, not letters
+		{"\xc3", "\xa9", []string{"é"}}, // prefixes and separators are compared as bytes
 		{"none", "/", []string{}},
 		{"a/c/", "/", []string{}},
 	} {
@@ -423,7 +423,7 @@ func TestOneTransaction(t *testing.T) {
 }
 
 func TestReapable(t *testing.T) {
-	// Commands are stamped 1000 ms times their index.
+	// The time of each command is its index times 1000 ms.
 	table := after(set("a", "x"), set("b", "x"), set("c", "x"), del("a"), del("b"), del("c"))
 	for _, c := range []struct {
 		before int64

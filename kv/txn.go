@@ -22,9 +22,11 @@ type Txn struct {
 	// ttl is the TTL for the entry that the running [Txn.Write] call stores. It is zero at all
 	// other times.
 	ttl time.Duration
-	// timedDelays is set by [Txn.TimeDelays].
+	// timedDelays is set if the leader's timers end the lock delays that this transaction starts;
+	// see [Txn.TimeDelays].
 	timedDelays bool
-	// prefixMarks is set by [Txn.MarkPrefixes].
+	// prefixMarks is set if reaping a tombstone raises only the indexes of its key's prefixes; see
+	// [Txn.MarkPrefixes].
 	prefixMarks bool
 }
 
@@ -100,9 +102,9 @@ func (x *Txn) Expire(c *Expire) {
 	}
 }
 
-// unchanged reports whether writing e over old would leave the value, flags and lock the same. In
-// that case it only gives the stored entry the TTL of e. The entry keeps its ModifyIndex, so
-// blocking queries do not return.
+// unchanged reports whether writing e over old would leave the value, flags and lock the same. If
+// so, it also copies the TTL of e to the stored entry. The entry keeps its ModifyIndex, so blocking
+// queries do not return.
 func (x *Txn) unchanged(old, e *Entry) bool {
 	if !old.equal(e) {
 		return false

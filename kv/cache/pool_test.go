@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-const slot = 1000 // the pooled size of the entries of fill
+const slot = 1000 // the size that the pool counts for each entry that fill adds
 
 func fill(c *Cache[int, int], n int) {
 	for i := range n {

@@ -11,7 +11,8 @@ import (
 // returns a [Batched].
 type Batch struct {
 	Ops []Op `codec:"Ops"`
-	// Quota is the leader's quota in bytes.
+	// Quota is the size limit of the store in bytes, which the leader copies from its
+	// configuration.
 	Quota int64 `codec:"Quota"`
 }
 
@@ -72,7 +73,9 @@ func (x *Txn) Batch(c *Batch) (*Batched, error) {
 		var o Outcome
 		if err := e.execute(c.Ops[i], &o.Result); err != nil {
 			coded, ok := err.(*mvcc.Error)
-			// The limit on the size of requests rules out a failure after a write.
+			// Abort the whole batch if the operation has failed after it wrote something, because
+			// that write cannot be undone alone. The limit on the size of requests should make this
+			// impossible.
 			if !ok || x.position > 0 {
 				return nil, err
 			}

@@ -175,7 +175,8 @@ func (e *executor) read(q *Range, r *Result) error {
 		keys = e.txn.keys()
 	}
 	sorted, filtered := q.Sorted(), q.Filtered()
-	// Given a sort target without an order, etcd sorts only the first Limit+1 keys.
+	// Decide whether all keys in the range must be collected. If a request has a sort target but no
+	// sort order, etcd sorts only the first Limit+1 keys, and so does Muster.
 	needsAll := q.Limit <= 0 || (sorted && (q.Order != Unordered || filtered))
 	for v := range e.scan(keys, q.Span, q.Revision) {
 		e.scanned++

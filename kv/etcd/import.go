@@ -76,7 +76,8 @@ func (c *Import) Check() error {
 // Importing reports whether an import has closed the store to clients.
 func (t *Table) Importing() bool { return t.Meta(nil).Import != nil }
 
-// Importing is like [Table.Importing].
+// Importing reports whether an import has closed the store to clients, including the transaction's
+// changes.
 func (x *Txn) Importing() bool { return x.next.Import != nil }
 
 // Import executes one step of an import: it begins, finishes or aborts the import, or copies a
@@ -97,9 +98,9 @@ func (x *Txn) Import(c *Import) (err error) {
 	case imports.Copy:
 		err = x.importBatch(c)
 	case imports.Finish:
-		// Continue one revision above the source's, and compact up to there (below). The deletions
-		// in the source's last revision are not imported, so a watch that started at that revision
-		// would miss them.
+		// Continue one revision above the source's. The code after this switch compacts the store
+		// up to that revision. The deletions in the source's last revision are not imported, so a
+		// watch that started at that revision would miss them.
 		m.Revision, m.Import = max(m.Revision, m.Import.Position)+1, nil
 	case imports.Abort:
 		m.Import = nil
@@ -141,7 +142,8 @@ func (x *Txn) importKey(k ImportedKey) {
 	}
 	x.erase(v.Key)
 	// The source does not reveal the order of changes within a revision. Clients cannot observe the
-	// order either, because imported revisions count as compacted. Any free position will do.
+	// order either, because imported revisions count as compacted. Derive a position from the key,
+	// because any unused position will do.
 	v.Position = crc32.ChecksumIEEE(k.Key)
 	for x.history.Has(historyKey(v.ModRevision, v.Position)) {
 		v.Position++

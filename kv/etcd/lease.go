@@ -12,7 +12,8 @@ import (
 type Grant struct {
 	ID  int64 `codec:"ID"`
 	TTL int64 `codec:"TTL"`
-	// Quota is the leader's quota in bytes.
+	// Quota is the size limit of the store in bytes, which the leader copies from its
+	// configuration.
 	Quota int64 `codec:"Quota"`
 }
 

@@ -5,7 +5,8 @@ import "slices"
 // Write is the command that executes an operation. It returns a [Result].
 type Write struct {
 	Op Op `codec:"Op"`
-	// Quota is the leader's quota in bytes.
+	// Quota is the size limit of the store in bytes, which the leader copies from its
+	// configuration.
 	Quota int64 `codec:"Quota"`
 }
 

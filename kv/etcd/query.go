@@ -128,11 +128,12 @@ type Status struct {
 	// CompactRevision is zero before the first compaction.
 	CompactRevision int64 `codec:"CompactRevision"`
 	Keys            int   `codec:"Keys"`
-	// Versions includes superseded versions and tombstones.
+	// Versions is the number of stored versions of all keys, including superseded versions and
+	// tombstones.
 	Versions int   `codec:"Versions"`
 	Leases   int   `codec:"Leases"`
 	Bytes    int64 `codec:"Bytes"`
-	// Quota is the leader's quota at the last write, or zero.
+	// Quota is the size limit of the store in bytes as of the last write, or zero.
 	Quota int64 `codec:"Quota"`
 	// Alarms holds the alarms that clients have raised; see also [Status.Full].
 	Alarms []Alarm `codec:"Alarms"`

@@ -62,7 +62,8 @@ type Meta struct {
 	Trimming int64  `codec:"Trimming,omitempty"`
 	Trimmed  int64  `codec:"Trimmed,omitempty"`
 	Cursor   string `codec:"Cursor,omitempty"`
-	// Quota is the leader's quota in bytes at the last write.
+	// Quota is the size limit of the store in bytes, as the leader had configured it at the last
+	// write.
 	Quota  int64   `codec:"Quota,omitempty"`
 	Alarms []Alarm `codec:"Alarms,omitempty"`
 	// Index is the Raft index of the last change to the store. LeaseIndex is the Raft index of the

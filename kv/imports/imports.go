@@ -23,11 +23,16 @@ type Action string
 // Values of [Action].
 const (
 	// Begin starts an import into an empty store, which then rejects ordinary clients. It can also
-	// take over an unfinished import.
+	// take over an unfinished import, unless the source's cluster ID has changed or its revision or
+	// zxid has decreased.
 	Begin Action = "begin"
-	// Copy writes and deletes items.
+	// Copy writes and deletes items. The client sends one batch at a time, so that the store
+	// applies them in order. The store keeps its own invariants: it counts the children of each
+	// znode itself, and rejects a znode without its parent and a key without its lease. It produces
+	// no watch events or tombstones, because it has no clients meanwhile.
 	Copy Action = "copy"
-	// Finish completes the import, and opens the store to clients.
+	// Finish completes the import, and opens the store to clients. Only this step advances the
+	// store's revision or zxid to the source's, so an aborted import does not affect the next one.
 	Finish Action = "finish"
 	// Abort cancels the import, and opens the store to clients. All imported items must have been
 	// deleted first.
@@ -39,7 +44,8 @@ type State struct {
 	// Source identifies the source cluster, if it has an ID.
 	Source string `codec:"Source"`
 	// Run identifies the run of the import command that last sent [Begin]. Steps from other runs
-	// are rejected.
+	// are rejected, so a delayed batch from a killed run cannot change data that a later run has
+	// verified.
 	Run string `codec:"Run"`
 	// Position is the source's highest known revision or zxid.
 	Position int64 `codec:"Position"`

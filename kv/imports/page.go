@@ -11,8 +11,9 @@ type Item struct {
 	// such as a key's lease or a znode's parent.
 	Name []byte `codec:"Name"`
 	// Created is a key's create revision or a znode's creation time. The importing client compares
-	// it with the source to recognize that it resumes from the same source. It is zero for a lease
-	// and for the root znode.
+	// it with the source to recognize that it resumes from the same source. The cluster ID alone
+	// would not do, because ZooKeeper has none, and a recreated etcd cluster can have its old ID.
+	// Created is zero for a lease and for the root znode.
 	Created int64  `codec:"Created"`
 	Digest  []byte `codec:"Digest"`
 }

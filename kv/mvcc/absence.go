@@ -31,8 +31,9 @@ type waiters struct {
 // listen registers a reader that found key missing in the given version of the tree. It returns a
 // channel that is closed when the key is created.
 //
-// If a newer version has already been announced, that version may contain the key, so listen
-// returns a closed channel. The reader must call [waiterSet.remove] when it stops waiting.
+// If the readers of a newer version's keys have already been woken, that version may contain the
+// key, so listen returns a closed channel. The reader must call [waiterSet.remove] when it stops
+// waiting.
 func (a *missingWatches) listen(in *waiterSet, key string, version uint64) chan struct{} {
 	filled := in.add(key)
 	// notify stores the version before it looks for waiters, and listen adds the waiter before it

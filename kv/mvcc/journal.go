@@ -51,7 +51,8 @@ func (j *Journal) stamp(row any) stamp {
 	return s
 }
 
-// add records a change. old and now are the stamps of the row before and after the change.
+// add records a change. old and now hold the hash and the sizes of the row before and after the
+// change.
 func (j *Journal) add(c Change, old, now stamp) {
 	j.sum = j.sum.Add(now.sum).Sub(old.sum)
 	j.bytes += int(now.size) + int(old.size)

@@ -20,7 +20,7 @@ func encodeBoth(dst []byte, r any) []byte {
 func TestJournalCoalesces(t *testing.T) {
 	type step struct {
 		key string
-		n   int // 0 deletes
+		n   int // the new value; zero deletes the row
 	}
 	set := func(key string, n int) step { return step{key, n} }
 	del := func(key string) step { return step{key, 0} }
@@ -62,7 +62,7 @@ func TestJournalCoalesces(t *testing.T) {
 			}
 			return fmt.Sprint(r.(*row).n)
 		}
-		for range 2 { // asking twice gives the same
+		for range 2 { // a second call must return the same changes
 			got := ""
 			for _, ch := range j.Changes() {
 				got += fmt.Sprintf(" %s:%s->%s", ch.Key, number(ch.Before), number(ch.After))

@@ -12,11 +12,12 @@ type Map[V any] struct {
 // New returns an empty map.
 func New[V any]() Map[V] { return Map[V]{tree: newTree[leaf]()} }
 
-// leaf is a stored row together with its stamp. The stamp lets a later change subtract the row from
-// the state hash without encoding the row again.
+// leaf is a stored row together with its hash and sizes (its stamp). The stamp lets a later change
+// subtract the row from the state hash without encoding the row again.
 type leaf struct {
-	// row holds a V. A type parameter here would put a copy of the tree's code into the
-	// binary for every row type. Converting a pointer does not allocate.
+	// row holds the map's value, of the type V. It is untyped because a type parameter here would
+	// put a copy of the tree's code into the binary for every row type. Converting a pointer does
+	// not allocate.
 	row any
 	stamp
 }
@@ -197,7 +198,8 @@ func (t *Txn[V]) Commit() Map[V] {
 }
 
 // Notify wakes the watchers of all rows that the transaction changed. Call it once, after the new
-// version has been made visible to readers.
+// version has been made visible to readers. Otherwise a woken reader could read the old version
+// again.
 func (t *Txn[V]) Notify() {
 	if t.edit != nil {
 		t.edit.notify()

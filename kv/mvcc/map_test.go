@@ -121,7 +121,8 @@ func TestManyChangesWake(t *testing.T) {
 		"deleted":  func(tx *mvcc.Txn[*row], i int) { tx.Delete(key(i)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			// A tree of its own for each case: a version is notified but once.
+			// Build a separate tree for each case, because the watchers of one version can be
+			// notified only once.
 			tx := mvcc.New[*row]().Txn(nil)
 			for k, r := range m.Prefix("", nil) {
 				tx.Set(string(k), r)

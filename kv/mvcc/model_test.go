@@ -164,7 +164,7 @@ func runModel(t *testing.T, r *rand.Rand, steps int) {
 		for range 1 + r.IntN(12) {
 			change(t, r, tx, next.model, changed, step)
 		}
-		if r.IntN(5) == 0 { // dropped
+		if r.IntN(5) == 0 { // discard this transaction
 			for _, w := range watchers {
 				w.check(t, nil)
 			}

@@ -108,8 +108,8 @@ type Meta struct {
 	Mode Mode
 	// Filtered reports whether ACLs removed anything from the result.
 	Filtered bool
-	// Generation is the [Generation] of the server's state. Generation and KnownLeader are also set
-	// when the read is denied.
+	// Generation changes whenever the servers may have lost committed writes; see the type
+	// [Generation]. Generation and KnownLeader are also set when the read is denied.
 	Generation Generation
 	// Lineage says which earlier state the server's state descends from, and is sent along with
 	// Generation. It is zero if the server's release is older than 0.7.

@@ -26,7 +26,8 @@ func (t *Txn[V]) Peek() Map[V] {
 	return Map[V]{tree: &t.edit.tree}
 }
 
-// from is like each, but skips the keys whose remainder below n is less than start.
+// from yields the values in n's subtree in key order, but skips the keys whose remainder below n is
+// less than start.
 func (n *node[V]) from(start string, yield func(*value[V]) bool) bool {
 	if start == "" {
 		return n.each(yield)

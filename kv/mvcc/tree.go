@@ -27,7 +27,7 @@ type node[V any] struct {
 	version  uint64
 	// text is the node's prefix, followed by the label (the first byte) of each child. Copies of
 	// the node share this string. Storing a label next to each child pointer would instead double
-	// the size of children.
+	// the size of children. Copying a node takes 64 bytes, plus 8 bytes for each child.
 	text     string
 	value    *value[V]  // the key that ends at this node, or nil
 	children []*node[V] // ordered by label
@@ -63,7 +63,7 @@ func (n *node[V]) find(label byte) (at int, child *node[V]) {
 	return at, n.children[at]
 }
 
-// rank returns the number of children with a smaller label.
+// rank returns how many children of n have a prefix whose first byte is less than label.
 func (n *node[V]) rank(label byte) (at int) {
 	for labels := n.labels(); at < len(labels) && labels[at] < label; {
 		at++
@@ -196,7 +196,8 @@ func (e *edit[V]) insert(n *node[V], rest string, v *value[V]) (now *node[V], ol
 // It splits n at that point, and returns the new upper node.
 func (e *edit[V]) split(n *node[V], common int, rest string, v *value[V]) *node[V] {
 	lower := e.own(n, 0)
-	// The byte after the common prefix is the label of lower.
+	// The new upper node has the common prefix, and lower as its only child so far. Its text
+	// therefore ends with one more byte, which is the first byte of lower's remaining prefix.
 	upper := &node[V]{version: e.version, text: lower.text[:common+1], children: append(make([]*node[V], 0, 2), lower)}
 	lower.text = lower.text[common:]
 	if rest = rest[common:]; rest == "" {

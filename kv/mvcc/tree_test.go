@@ -41,7 +41,7 @@ func TestTreeAgainstMap(t *testing.T) {
 			}
 		}
 		if random.IntN(4) == 0 {
-			continue // dropped
+			continue // discard this edit
 		}
 		now, model = e.commit(), next
 		e.notify()

@@ -78,7 +78,7 @@ type Batch struct {
 // Write is the command that executes clients' requests in order. It returns a [Written].
 type Write struct {
 	Batches []Batch `codec:"Batches"`
-	// Quota is the leader's limit for [Table.Bytes].
+	// Quota is the limit for [Table.Bytes], which the leader copies from its configuration.
 	Quota int64 `codec:"Quota"`
 }
 

@@ -92,8 +92,9 @@ func (x *Txn) importRefusal(op *Op) Code {
 	case Within(path, root) || Within(op.Path, root):
 		return NoNode
 	case op.Verb == Delete && path == Parent(root) && path != "/" && x.node(root) != nil && x.node(path) != nil && x.node(path).NumChildren == 1:
-		// The node's only child is the hidden subtree. With the code NotEmpty, a client's recursive
-		// deletion would find no children and retry forever.
+		// The node's only child is the root of the subtree that is being imported, which clients
+		// cannot see. Do not return NotEmpty, because a client's recursive deletion would find no
+		// children and retry forever.
 		return NoAuth
 	}
 	return OK

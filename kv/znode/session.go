@@ -35,7 +35,7 @@ type SessionRef struct {
 	Epoch int64 `codec:"Epoch"`
 }
 
-// Ref returns the reference to the session's current epoch.
+// Ref returns a reference to the session together with its current connection.
 func (s *Session) Ref() SessionRef { return SessionRef{ID: s.ID, Epoch: s.Epoch} }
 
 // TTL returns how long after a renewal the leader expires the session.
