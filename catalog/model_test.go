@@ -190,8 +190,9 @@ func runModel(t *testing.T, r *rand.Rand, steps int) {
 	}
 }
 
-// reading is a query with its results before and after a change. If the queried object exists (the
-// field there), it has its own last-modified index, which unrelated changes must not raise.
+// reading is a query with its results before and after a change. If the queried object exists,
+// which the field "there" says, it has its own last-modified index, which unrelated changes must
+// not raise.
 type reading struct {
 	name          string
 	before, after any

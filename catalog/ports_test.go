@@ -58,7 +58,8 @@ func TestPortsByName(t *testing.T) {
 	}
 }
 
-// Every instance pays for the size of its row, and the next size class of Go's allocator is 256.
+// The struct of an instance must stay within its size class of Go's allocator. The next class has
+// 256 bytes, which every instance would then take.
 func TestSizeOfAnInstance(t *testing.T) {
 	if size := unsafe.Sizeof(Service{}); size > 240 {
 		t.Errorf("an instance takes %d bytes", size)

@@ -27,8 +27,8 @@ type Published struct {
 	// IPv4 and IPv6 are the addresses for clients that ask for one family. A tagged address takes
 	// precedence over the registered address of the same family.
 	IPv4, IPv6 netip.Addr
-	// NodeIPv4 and NodeIPv6 are set if an instance does not have that family's address itself, and
-	// so uses what its node has.
+	// NodeIPv4 and NodeIPv6 are set if the field IPv4 or IPv6, respectively, holds the node's
+	// address, because the instance has no address of its own in that family.
 	NodeIPv4, NodeIPv6 bool
 }
 

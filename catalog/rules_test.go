@@ -19,7 +19,7 @@ func TestRefusedRegistrations(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		r    catalog.Registration
-		want string // empty: accepted
+		want string // the expected error, or empty if the input is valid
 	}{
 		{"a node", catalog.Registration{Node: node}, ""},
 		{"nothing", catalog.Registration{}, "Must provide node"},

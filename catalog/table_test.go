@@ -157,7 +157,7 @@ func TestLookups(t *testing.T) {
 	)
 	for query, want := range map[string]string{
 		"nodes":    "beef n1 n10 N2 n5",
-		"services": "db[x] ext[] web[a B b C] webber[]", // as its first instance writes it
+		"services": "db[x] ext[] web[a B b C] webber[]", // a service's name is spelled as in its first instance
 		"all":      "n1/db n1/ext n1/host n1/six n1/web0 n1/web1 n10/web N2/web1 n1/w",
 
 		"service web":          "n1/web0 n1/web1 n10/web N2/web1",
@@ -181,10 +181,10 @@ func TestLookups(t *testing.T) {
 		"detail n10":      "n10: web",
 		"detail aa0":      "n1: db ext host six w web0 web1",
 		"detail AA11":     "N2: web1",
-		"detail aa":       "none", // of two nodes
+		"detail aa":       "none", // the prefix matches the IDs of two nodes
 		"detail a":        "none", // too short
 		"detail bee":      "n5:",
-		"detail beef":     "beef:", // the name comes first
+		"detail beef":     "beef:", // a node's name takes precedence over an ID prefix
 		"detail bee0":     "n5:",
 		"detail dead":     "none",
 		"detail n":        "none",
@@ -197,7 +197,7 @@ func TestLookups(t *testing.T) {
 		"address 2001:db8::1":        "n1/six",
 		"address 2001:db8:0:0::0:01": "n1/six",
 		"address 10.0.0.99":          "none",
-		"address web.example.com":    "none", // no address
+		"address web.example.com":    "none", // not an IP address
 		"address ":                   "none",
 	} {
 		if got, index := read(table, query, nil); got != want || index == 0 {

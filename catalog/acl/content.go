@@ -19,7 +19,7 @@ type content struct {
 type object interface{ encode(*content) }
 
 func contentOf(o object) *content {
-	c := &content{size: 2 * fieldOverhead} // the indexes
+	c := &content{size: 2 * fieldOverhead} // room for CreateIndex and ModifyIndex
 	o.encode(c)
 	return c
 }

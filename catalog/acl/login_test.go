@@ -90,7 +90,7 @@ func TestLogin(t *testing.T) {
 		{"a selector", []*acl.SetBindingRule{binding(0, "role", "ops", `value.branch == "main" and "dev" in list.groups`)},
 			jwt.MapClaims{"branch": "main", "groups": []string{"dev", "ops"}}, fmt.Sprintf("{[] [] [] []} [{%s }]", uuid(2))},
 		{"a selector for others", []*acl.SetBindingRule{binding(0, "role", "ops", `value.branch == "main"`)}, jwt.MapClaims{"branch": "next"}, "no binding rule"},
-		// A claim that is missing must match nothing that is asked for.
+		// A selector must not match a pattern against a claim that the JWT lacks.
 		{"a pattern without the claim", []*acl.SetBindingRule{binding(0, "role", "ops", `value.branch matches "^main"`)}, nil, "no binding rule"},
 		{"an absent claim is not in value", []*acl.SetBindingRule{binding(0, "service", "with", `"branch" in value`), binding(1, "service", "without", `"branch" not in value`)}, nil, "[{without []}]"},
 		{"an empty claim is in value", []*acl.SetBindingRule{binding(0, "service", "with", `"branch" in value`)}, jwt.MapClaims{"branch": ""}, "[{with []}]"},
@@ -108,7 +108,8 @@ func TestLogin(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newStore()
-			// The method knew more when the rules were made.
+			// Create the binding rules under a version of the auth method that maps more claims,
+			// and then replace the method with one that maps fewer.
 			method, before := ci.method(t, "ci"), ci.method(t, "ci")
 			before.Method.Config = strings.NewReplacer(`"branch":"branch"`, `"branch":"branch","b":"brnch","x":"x"`, `"groups":"groups"`, `"groups":"groups","g":"group"`).Replace(before.Method.Config)
 			method.Create = false
@@ -163,7 +164,7 @@ func TestLifeOfALogin(t *testing.T) {
 	if rules, _ := s.BindingRules(&acl.BindingRules{}, nil); len(tokens) != 2 || len(rules) != 0 {
 		t.Errorf("%d tokens and %d rules are left", len(tokens), len(rules))
 	}
-	// Somebody logged in while the method was deleted.
+	// A login that was verified before its auth method was deleted must not create a token.
 	if err := s.apply(create); err == nil || !strings.Contains(err.Error(), `there is no auth method "ci"`) {
 		t.Errorf("got %v", err)
 	}

@@ -85,7 +85,7 @@ func TestCheckOfRows(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		err  error
-		want string // in the error, empty if there is none
+		want string // text that the error must contain, or empty for no error
 	}{
 		{"a policy", (&acl.Policy{Name: "a/b-c_1", Rules: `acl = "read"`}).Check(), ""},
 		{"a policy without a name", (&acl.Policy{}).Check(), "Invalid Policy: no Name is set"},

@@ -205,7 +205,8 @@ func TestNullIsAnAbsentRule(t *testing.T) {
 	if rules, err := acl.Parse(text); len(rules) != 2 || err != nil || acl.Warnings(text) != nil {
 		t.Errorf("got %v, %v and the warnings %q", rules, err, acl.Warnings(text))
 	}
-	// A named rule without an access level may have been meant to deny.
+	// A named rule without an access level must be rejected, because its author may have meant to
+	// deny access.
 	for _, text := range []string{`{"key": {"a": null}}`, `{"key": {"a": {"policy": null}}}`, `{"key": [null]}`} {
 		if _, err := acl.Parse(text); err == nil {
 			t.Errorf("%s is accepted", text)

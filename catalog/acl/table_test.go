@@ -201,7 +201,7 @@ func TestAsker(t *testing.T) {
 		datacenter string
 		resource   acl.Resource
 		asked      string
-		want       string // what decides, or the error
+		want       string // the deciding rule, or the error
 	}{
 		{"management", "root", 0, "dc1", acl.ACL, "", `true by global-management: acl = "write"`},
 		{"nobody", "", 0, "dc1", acl.Key, "a", "false"},
@@ -277,8 +277,8 @@ func TestInstall(t *testing.T) {
 	if err := s.apply(&acl.Bootstrap{Token: acl.ManagementToken(uuid(3), "x", "", 0)}); mvcc.CodeOf(err) != mvcc.Denied {
 		t.Errorf("a bootstrap beside the configured token: %v", err)
 	}
-	// A later leader installs again: the same token from its configuration, with rules that
-	// a later version extended.
+	// Simulate a later leader that installs the built-in objects again, with the same configured
+	// token, and with rules that a later version has extended.
 	s.must(t, &acl.SetPolicy{Policy: acl.Policy{ID: acl.GlobalManagement, Name: "root", Rules: acl.BuiltinPolicies()[0].Rules}})
 	again := acl.ManagementToken(uuid(4), "root", "", 9)
 	install := acl.NewInstall(9, &again)

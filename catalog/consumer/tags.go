@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// JoinTags returns the value of [Lookup.Tags].
+// JoinTags joins the tags that a query selects into one string, for [Lookup.Tags].
 func JoinTags(tags []string) string { return strings.Join(tags, "\x00") }
 
 // AllTags returns the tags that a lookup selects.

@@ -58,7 +58,8 @@ func TestKeysOfAnIssuer(t *testing.T) {
 		{"no answer", direct, nil, []string{keys}, "cannot fetch the issuer's signing keys: it answers 404"},
 		{"no keys", direct, map[string]string{keys: `{"keys": []}`}, []string{keys}, "no key that can verify a JWT"},
 		{"no JSON", direct, map[string]string{keys: `<html>`}, []string{keys}, "cannot parse the issuer's signing keys"},
-		// A new key may have come since the issuer was asked.
+		// If no key matches, the keys are fetched a second time, because the issuer may have added
+		// one.
 		{"keys of others", direct, map[string]string{keys: jwks(strangeKey.Public())}, []string{keys, keys}, "does not match any key of the auth method; allowed algorithms: ES256"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
