@@ -17,9 +17,14 @@ type absentee struct {
 	seen       time.Time // when the member was last considered alive
 }
 
-// absentees returns the members to search for: failed members, reaped servers, members of the
-// snapshot file that the pool does not know, and the servers of related clusters (see [Relative]).
+// absentees returns the servers and the client agents with which this agent has lost contact, and
+// which it should search for. These are failed members, failed servers whose records have expired,
+// members that only the snapshot file lists, and the servers of related clusters (see [Relative]).
 // Both lists begin with the most recently seen member.
+//
+// Members that have left are not searched for. That includes a server that Autopilot removed during
+// a partition. Such a server still reconnects, because it lists the other servers as failed, and
+// searches for them.
 func (s *searcher) absentees() (servers, clients []absentee) {
 	add := func(name string, at netip.AddrPort, m meta, seen time.Time) {
 		a := absentee{name, at, m.tags["role"] == RoleServer, m.tags["dc"], seen}
@@ -69,21 +74,24 @@ func shuffle(list []absentee) {
 	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 }
 
-// remembered is a member that has no record in the table, but whose address is still useful: a
-// reaped server, or an entry of the snapshot file.
+// remembered is a member that is no longer, or not yet, in the member table, but whose address is
+// still worth pinging. It is either a failed server whose record has expired, or a member that the
+// agent saved in its snapshot file before a restart.
 type remembered struct {
 	snapshotMember
 	meta meta
 	seen time.Time // when the member was last considered alive
 }
 
-// lacks reports whether no record has the member's name or node ID.
+// lacks reports whether the member table has no record with the name of m, and none with its node
+// ID.
 func (t *table) lacks(m remembered) bool {
 	return t.records[m.Name] == nil && len(t.byID[m.meta.tags["id"]]) == 0
 }
 
-// keepReaped adds a server to t.reaped, so that the search for absent members still pings it. It
-// ignores client agents, servers that left, and servers that have a record.
+// keepReaped remembers a failed server that is no longer in the member table, so that the search
+// for absent members still pings it. It ignores client agents, servers that have left, and servers
+// that the table still has.
 func (t *table) keepReaped(m remembered) {
 	if m.meta.tags["role"] != RoleServer || m.Status == Left || !t.lacks(m) {
 		return
@@ -95,7 +103,8 @@ func (t *table) keepReaped(m remembered) {
 	t.reaped = t.reaped[:min(len(t.reaped), maxReaped)]
 }
 
-// dropReaped removes the entries of t.reaped that have the given name or the given node ID.
+// dropReaped stops the search for an expired server (see t.reaped) that has the given name or the
+// given node ID.
 func (t *table) dropReaped(name, id string) {
 	t.reaped = slices.DeleteFunc(t.reaped, func(m remembered) bool { return m.Name == name || m.meta.tags["id"] == id })
 }

@@ -113,7 +113,8 @@ func withOtherID(id, name string, server bool) string {
 
 // idConflict returns an error if a live member with a different name has the candidate's node ID.
 // If that member has failed, the candidate is the same node under a new name, and idConflict marks
-// the old record as renamed.
+// the old record as renamed. The old name is not reserved, so two nodes can swap names once
+// memberlist has declared their old entries dead.
 func (a *admission) idConflict(c candidate) error {
 	id := c.meta.tags["id"]
 	for _, r := range a.table.byID[id] {
@@ -169,7 +170,8 @@ func (a *admission) refuse(c candidate, reason error) error {
 	return refusal(c, reason)
 }
 
-// refusal returns the error that rejects a candidate. Unlike [admission.refuse], it logs nothing.
+// refusal returns the error with which the pool rejects the joining agent c. Unlike
+// [admission.refuse], it logs nothing.
 func refusal(c candidate, reason error) error {
 	return fmt.Errorf("%s%q at %s: %w", refusalMark, c.name, c.at, reason)
 }

@@ -183,7 +183,7 @@ func FuzzMeta(f *testing.F) {
 		}
 		again, err := m.encode()
 		if err != nil {
-			return // a known key spelt out may need more room
+			return // a known key that is encoded by name may need more space
 		}
 		got, err := decodeMeta(again)
 		if err != nil || got.incarnation != m.incarnation || !maps.Equal(got.tags, m.tags) {

@@ -12,15 +12,19 @@ import (
 // round-trip time between the two members.
 type Coordinate = coordinate.Coordinate
 
-// ackSize is the length of the payload of a probe's ack: the sender's incarnation, followed by the
-// vector, height, adjustment and error of its coordinate. Agents of older releases send only the
-// incarnation, and ignore a longer payload entirely.
+// ackSize is the length of the payload in the response (ack) to a ping: the random number that
+// identifies the sender's process (its incarnation), followed by the vector, height, adjustment and
+// error of its coordinate. Agents of older releases send only the incarnation, and ignore a longer
+// payload entirely.
 const ackSize = 8 + 8*(dimensions+3)
 
 // dimensions is the length of a coordinate's vector.
 const dimensions = 8
 
 // coordinates computes this member's network coordinate from the round-trip times of its probes.
+// The responses to memberlist's periodic pings carry the coordinates, so they need no extra
+// messages. A member pings one other member per second, so the leader, which stores the coordinates
+// in the catalog, needs about 17 minutes to learn those of 1,000 members.
 type coordinates struct {
 	*common
 	client *coordinate.Client // safe for concurrent use

@@ -44,8 +44,9 @@ func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	return d.queue.GetBroadcasts(overhead, limit)
 }
 
-// LocalState returns this package's part of a state exchange: the failed and departed members,
-// leaves and the Lamport clock, which memberlist does not track.
+// LocalState returns the data that this package adds when two agents exchange their member lists:
+// the failed and departed members, the leaves and the Lamport clock. memberlist does not track
+// those.
 func (d delegate) LocalState(bool) []byte {
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
@@ -181,7 +182,8 @@ func (d delegate) NotifyMerge(nodes []*memberlist.Node) (err error) {
 	return d.checkMerge(nodes)
 }
 
-// withoutKnown omits the other members of this cluster that are already admitted and unchanged.
+// withoutKnown returns nodes without the members of this cluster that this agent has already
+// admitted with the same address and tags. The remaining nodes must be checked before a merge.
 func (d delegate) withoutKnown(nodes []*memberlist.Node) []*memberlist.Node {
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
@@ -243,8 +245,9 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	}
 }
 
-// AckPayload returns this member's incarnation and network coordinate. memberlist probes by name
-// only, so the prober needs the incarnation to notice that the agent has restarted.
+// AckPayload returns the data that this member adds to its response to a ping: the random number
+// that identifies its process (its incarnation), and its network coordinate. memberlist pings by
+// name only, so the sender needs that number to notice that the agent has restarted.
 func (d delegate) AckPayload() []byte { return d.coordinates.ackPayload() }
 
 // NotifyPingComplete records a successful probe: its round-trip time, and the incarnation and
@@ -271,8 +274,8 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payl
 	}
 }
 
-// incarnationOfAck decodes the incarnation in the payload of an ack. It also accepts the shorter
-// payload of releases without network coordinates.
+// incarnationOfAck decodes the number that identifies the responding process from the payload of a
+// ping's response. It also accepts the shorter payload of releases without network coordinates.
 func incarnationOfAck(b []byte) (incarnation uint64, ok bool) {
 	if len(b) != 8 && len(b) != ackSize {
 		return 0, false

@@ -152,7 +152,8 @@ func (d *disputes) checkClaim(c candidate) error {
 		d.recordConflict(c, err)
 		return d.admission.refuse(c, err)
 	}
-	// The conflicting node is gone, but the other side still lists it.
+	// The process that had this agent's name or node ID has stopped, but the other side of the join
+	// still lists it. Join again soon, until the other members list this process instead.
 	d.rejoiner.reassertSoon()
 	if ours && c.name != d.self.name {
 		d.former.remember(c)
@@ -160,10 +161,10 @@ func (d *disputes) checkClaim(c candidate) error {
 	return nil
 }
 
-// findRejection looks in another member's state for failed members that conflict with this member.
-// If a different node failed recently under this member's name, the name is still reserved, and the
-// current join fails. If a failed member has this node's ID, it is recorded as a former name. The
-// caller must hold the table's mutex.
+// findRejection looks in the state that another member has sent for failed members with this
+// agent's name or node ID. If a different node failed recently under this agent's name, the name is
+// still reserved, and the current join fails. If a failed member has this agent's node ID, its name
+// is recorded as a former name of this node. The caller must hold the table's mutex.
 func (d *disputes) findRejection(e exchange) {
 	for i := range e.members {
 		s := &e.members[i]

@@ -71,7 +71,8 @@ func (e *events) broadcast(kind byte, payload []byte) error {
 	return nil
 }
 
-// directEvent is the ID of events that are sent to one member, which does not gossip them further.
+// directEvent is the value of a message's id field that marks an event for a single member. The
+// recipient does not gossip such an event further.
 const directEvent = 0
 
 // sendTo sends an event to one member.

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// exchange returns the state that this member sends in a state exchange. It lists the members that
-// have failed, have crashed or have had a leave, up to the maxShared most recent ones.
+// exchange returns this package's data for an exchange of member lists with another agent. The data
+// lists the members that have failed or crashed, or about which a leave was announced, up to the
+// maxShared most recent ones.
 func (t *table) exchange(now time.Time) exchange {
 	e := exchange{clock: uint64(t.clock), name: t.self.name, incarnation: t.self.incarnation}
 	var included []*record
@@ -28,8 +29,9 @@ func (t *table) exchange(now time.Time) exchange {
 	return e
 }
 
-// merge applies the state that another member sent in a state exchange. It returns the unrefuted
-// leaves in that state that name this member, which the caller must refute.
+// merge applies the data that another member has sent in an exchange of member lists. If that data
+// claims that this agent has left, merge returns those leave messages, which the caller must
+// refute.
 func (t *table) merge(e exchange, now time.Time) (falseLeaves []message) {
 	if !t.clock.witness(e.clock) {
 		return nil

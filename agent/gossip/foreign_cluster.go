@@ -71,8 +71,9 @@ func (f *foreignClusters) drop(r *record, m meta) {
 		f.logger.Warn("dropped a gossip member: it belongs to another cluster, and clusters cannot be merged. "+howToMove(r.meta.tags), append(args, incident.OtherCluster.Attr())...)
 	}
 	at, to := r.addrPort(), addresses([]*record{r})
-	// Notify the member directly. Gossip may not reach it, because the members of its cluster do
-	// not relay announcements that they reject.
+	// Send this agent's cluster ID directly to the dropped member. Gossip may not reach that
+	// member, because the members of its cluster reject this agent's announcements, and do not
+	// relay them.
 	notice := f.table.newMessage(kindCluster, incarnationKey{f.self.name, f.self.incarnation})
 	notice.from = f.self.cluster()
 	key, now := incarnationKey{r.name, m.incarnation}, time.Now()
@@ -128,15 +129,15 @@ func (f *foreignClusters) receiveCluster(m message) {
 	}
 }
 
-// droppedLately reports whether this incarnation of the candidate was dropped recently. Such a
-// candidate must stay excluded, because other members may still gossip its old tags, which name no
-// cluster.
+// droppedLately reports whether this run of the candidate's agent was recently dropped for
+// belonging to another cluster. Such a candidate must stay excluded, because other members may
+// still gossip its old tags, which name no cluster and would let it in again.
 func (f *foreignClusters) droppedLately(c candidate) bool {
 	key := incarnationKey{c.name, c.meta.incarnation}
 	_, lately := f.table.droppedForeign[key]
 	if own := f.self.cluster(); lately && own != "" && c.meta.tags[ClusterTag] == own {
-		// The member has moved to this cluster, as a client agent does when its own servers are
-		// gone.
+		// The dropped member now announces this cluster's ID, so let it in again. A client agent
+		// moves like that when its own servers are gone.
 		delete(f.table.droppedForeign, key)
 		f.blocked.unblock(c.at)
 		return false
@@ -147,6 +148,10 @@ func (f *foreignClusters) droppedLately(c candidate) bool {
 // restoreDropped restores the record of a dropped member that has been admitted again with the
 // encoded tags raw. This is needed because memberlist reports only changes. If it still lists the
 // member with the same address and tags, it never reports the member again.
+//
+// The member is not pinged first, because it may have dropped this agent too, and may still be
+// blocking its packets. Outdated gossip can therefore restore a dead member, until memberlist's
+// probes detect that.
 func (f *foreignClusters) restoreDropped(c candidate, raw []byte) {
 	r := f.lingering[c.name]
 	if r == nil || r.addrPort() != c.at || !bytes.Equal(r.raw, raw) {
@@ -160,8 +165,8 @@ func (f *foreignClusters) restoreDropped(c candidate, raw []byte) {
 	f.table.markChanged()
 }
 
-// clearDrop forgets an earlier drop of an admitted member's name and address, and unblocks the
-// address.
+// clearDrop is called for a candidate that has been admitted. It forgets that a member with the
+// same name and address was dropped for belonging to another cluster, and unblocks the address.
 func (f *foreignClusters) clearDrop(c candidate) {
 	delete(f.lingering, c.name)
 	delete(f.droppedAddrs, c.at)
@@ -199,7 +204,7 @@ func (f *foreignClusters) clusterChanged() {
 	})
 }
 
-// expire deletes old entries about dropped members.
+// expire deletes the old entries about members that were dropped for belonging to another cluster.
 func (f *foreignClusters) expire(now time.Time) {
 	for key, at := range f.table.droppedForeign {
 		if now.Sub(at) >= blockDuration {

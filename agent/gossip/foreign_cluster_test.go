@@ -54,7 +54,7 @@ func TestMixedPoolsPart(t *testing.T) {
 		}
 		left[0].never(time.Second, "they mix again", func() bool { return len(left[0].Members()) != 3 })
 
-		// An agent that is moved, with nothing of the old cluster, is let in at the same
+		// An agent that is restarted without any state of its old cluster is admitted at the same
 		// address.
 		at := right[2].Addr()
 		right[2].kill()

@@ -50,7 +50,7 @@ func cutWithin(t testing.TB, conn net.Conn, limit time.Duration) {
 func TestGarbageOnThePort(t *testing.T) {
 	parallel.Long(t)
 	retryAfterStall(t, func(t testing.TB) {
-		nodes := cluster(t, 3, 1, paced(1)) // the garbage keeps pings out for a while
+		nodes := cluster(t, 3, 1, paced(1)) // the invalid packets delay pings for a while
 		target := nodes[0].Addr()
 		udp, err := net.Dial("udp", target.String())
 		if err != nil {
@@ -119,7 +119,8 @@ func TestOversizeStreamsAreCut(t *testing.T) {
 		cutWithin(t, conn, maxWait)
 	}
 	n = open(t, 2, func(cfg *Config) { cfg.Timing.StreamTimeout = 2 * time.Second })
-	// Promises that are never kept are bounded together.
+	// Streams whose headers announce many members, but that never send them, share one memory
+	// limit.
 	for range 40 {
 		conn := dialTCP(t, n.Addr())
 		_, _ = conn.Write(header(maxMembers, 0))
@@ -132,7 +133,7 @@ func TestOversizeStreamsAreCut(t *testing.T) {
 	if after := heap(); after > before+maxStreamBytes+32<<20 {
 		t.Errorf("the heap grew from %d to %d bytes", before, after)
 	}
-	// A stream that goes on for ever is cut.
+	// A stream that never stops sending is closed.
 	conn := dialTCP(t, n.Addr())
 	_ = conn.SetDeadline(time.Now().Add(maxWait))
 	_, _ = conn.Write(header(10, 100))
@@ -159,12 +160,12 @@ func TestSlowStreamsDoNotKeepOthersOut(t *testing.T) {
 	for i := range maxStreams + 50 {
 		conn := dialTCP(t, n.Addr())
 		if i%2 == 0 {
-			_, _ = conn.Write([]byte{wirePushPull}) // and no more
+			_, _ = conn.Write([]byte{wirePushPull}) // send only the first byte, and then stall
 		}
 		conns = append(conns, conn)
 	}
 	other := open(t, 1)
-	other.join(n) // at once, at the cost of the oldest
+	other.join(n) // succeeds at once, because the oldest stream is closed
 	n.waitAll(maxWait, Alive, other)
 	for _, conn := range conns {
 		cutWithin(t, conn, headerLimit+maxWait)

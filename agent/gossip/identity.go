@@ -22,8 +22,8 @@ const ClusterTag = "cluster"
 // removal while it was cut off from the servers.
 const UnsyncedTag = "unsynced"
 
-// identity holds what this member announces about itself. Only published and home change while the
-// agent runs.
+// identity holds what this member announces about itself. Only the fields published and home change
+// while the agent runs.
 type identity struct {
 	name, id, datacenter string
 	incarnation          uint64
@@ -33,7 +33,8 @@ type identity struct {
 	published            atomic.Pointer[ownMeta]
 	started              time.Time
 	// home holds the [ClusterTag] and [PredecessorTag] of the last cluster that this client agent
-	// belonged to. It may be nil.
+	// belonged to, so that the agent never returns to a cluster that a recovery has replaced. It
+	// may be nil.
 	home atomic.Pointer[map[string]string]
 }
 
@@ -90,7 +91,8 @@ func (i *identity) withRequiredTags(tags map[string]string) map[string]string {
 	return out
 }
 
-// candidate returns this member as other members see it.
+// candidate returns this agent's own name, address and tags, in the form in which other members
+// check them for admission.
 func (i *identity) candidate() candidate {
 	return candidate{name: i.name, at: i.at, meta: i.published.Load().meta}
 }

@@ -21,8 +21,8 @@ type joiner struct {
 	foreign *foreignClusters
 	lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
 
-	// rejection is set during a state exchange if this member's name is still reserved for a failed
-	// node. joinOne returns and clears it.
+	// rejection is set during an exchange of member lists if this agent's name is still reserved
+	// for a failed node. joinOne returns the error, and clears the field.
 	rejection error
 	// refused is the error of the last round of joins, if the pool rejected this member.
 	refused  error
@@ -138,7 +138,9 @@ func (j *joiner) joinOne(ctx context.Context, at netip.AddrPort) error {
 	}
 	j.table.mu.Lock()
 	defer j.table.mu.Unlock()
-	// The exchange can succeed with a dropped member of another cluster, which is still excluded.
+	// The exchange of member lists can succeed although this agent has dropped the member at that
+	// address for belonging to another cluster. The member stays excluded, so report the join as
+	// failed.
 	if err := j.foreign.refusalAt(at); err != nil {
 		return err
 	}

@@ -76,8 +76,8 @@ func (c KeyChange) apply(keys [][]byte, key []byte) ([][]byte, error) {
 type keyring struct {
 	*common
 	path string // the keyring file, or empty if keys are not saved
-	// contactValidatesKey is true if encryption is enforced in both directions. Contact with
-	// another member then shows that this member's key is correct.
+	// contactValidatesKey is true if gossip encryption is enforced in both directions. A successful
+	// contact with another member then proves that this member's key is correct.
 	contactValidatesKey bool
 	ring                *memberlist.Keyring // nil if gossip is not encrypted
 

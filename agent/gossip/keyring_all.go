@@ -38,6 +38,8 @@ func (p *Pool) Keys() KeyHolder { return p.keyring.applyLocally(KeysStay, nil) }
 // ChangeKeys applies a keyring operation to all live members, and returns their responses, sorted
 // by name.
 //
+// The operation travels in gossip packets, because servers cannot send RPCs to client agents.
+//
 // Before UseKey or RemoveKey, it checks that every member can perform the operation, and otherwise
 // changes nothing. A member that missed such a change could no longer communicate with the others.
 func (p *Pool) ChangeKeys(ctx context.Context, change KeyChange, key []byte) []KeyHolder {

@@ -79,7 +79,7 @@ func TestRotationOfKeys(t *testing.T) {
 				t.Errorf("%s has %d keys", n.name, len(got))
 			}
 		}
-		// After a restart the file counts, and not what was configured at the beginning.
+		// After a restart, the keyring file takes precedence over the key in the configuration.
 		nodes[4].kill()
 		nodes[0].waitAll(maxWait, Failed, nodes[4])
 		again := open(t, 4, sealed(oldKey, true, true), keeping(folder))
@@ -136,7 +136,8 @@ func TestStagedRollout(t *testing.T) {
 			}
 		}
 	}
-	// For a moment after its restart, word of a member's last life may still make it failed.
+	// Retry, because gossip about a member's previous process can mark the member as failed for a
+	// moment after its restart.
 	nodes[0].wait(maxWait, "all take a new key", func() bool {
 		holders := nodes[0].ChangeKeys(t.Context(), InstallKey, newKey)
 		return len(holders) == len(nodes) && !slices.ContainsFunc(holders, func(h KeyHolder) bool { return h.Err != nil })

@@ -135,8 +135,8 @@ func (d *departure) receive(m message) bool {
 		d.table.markChanged()
 	}
 	if final := leaveOwn | leaveFinal; news && m.flags&final == final && (d.self.server || len(d.table.servers.alive(m.name)) == 0) {
-		// The leaving member waits for an ack from each server, or from any member if there is no
-		// server.
+		// Acknowledge the leave. The leaving member waits for an acknowledgment from each server,
+		// or from any member if there is no server.
 		taken, to := d.table.newMessage(kindLeaveAck, r.key()), addresses([]*record{r})
 		d.tasks.run(func() { d.send(to, taken) })
 	}

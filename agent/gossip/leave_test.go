@@ -30,7 +30,7 @@ func TestLeaveIsOverOnceTaken(t *testing.T) {
 		}
 		leaver.end()
 	}
-	// Among clients alone, the word of one is enough.
+	// In a pool without servers, one client agent's acknowledgment of the leave is enough.
 	alone := cluster(t, 3, 0, patient)
 	if err := alone[2].Leave(context.Background()); err != nil {
 		t.Error(err)

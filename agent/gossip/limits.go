@@ -72,8 +72,8 @@ const (
 	// maxQueue is the maximum number of this package's messages that wait to be gossiped. Beyond
 	// it, the oldest messages are dropped.
 	maxQueue = 4096
-	// maxEarly is the maximum number of leaves that are kept for members that are not known yet.
-	// Each is kept for earlyLimit.
+	// maxEarly is the maximum number of leave messages that are stored because they arrived before
+	// this agent knew the leaving member. Each message is kept for earlyLimit.
 	maxEarly   = 1024
 	earlyLimit = 5 * time.Minute
 	// maxDirect is the size of the largest pool in which urgent messages are sent directly to every
@@ -90,17 +90,21 @@ const (
 	// the process to count as starved.
 	busyDelay    = 20 * time.Millisecond
 	starvedDelay = 100 * time.Millisecond
-	// starvedProbes is the number of probe intervals for which the busy or starved state lasts
-	// after a late timer. A starved process also extends a deadline by that many intervals.
+	// starvedProbes is the number of probe intervals for which the agent considers itself short of
+	// CPU time after a timer has fired late. While it is starved, it also extends the deadline of a
+	// TCP ping by that many intervals.
 	starvedProbes = 10
-	// throttleIntervals is the number of gossip intervals between gossip packets on a busy host.
+	// throttleIntervals slows down gossip on a host that is short of CPU time. It is the number of
+	// gossip intervals that the agent pauses between two gossip packets.
 	throttleIntervals = 3
-	// recheckFor is how long servers ping a member after it failed, and recheckPings the number of
-	// such pings per probe interval. recheckFor is also how long servers exchange state with a
-	// member that has returned with [UnsyncedTag].
+	// recheckFor is how long after a member was marked as failed the servers keep pinging it, in
+	// case the failure was false. recheckPings is the number of such pings per probe interval.
+	// recheckFor is also how long servers keep exchanging state with a member that has returned
+	// with [UnsyncedTag].
 	recheckFor   = 2 * time.Minute
 	recheckPings = 8
-	// searchesPerReconnect is the most searches for absent members in one ReconnectInterval.
+	// searchesPerReconnect is the maximum number of times in one ReconnectInterval that an agent
+	// searches for members with which it has lost contact.
 	searchesPerReconnect = 6
 	// One search for absent members pings up to searchServers servers and searchClients client
 	// agents, and waits up to searchTimeout for their responses.
@@ -111,15 +115,19 @@ const (
 	// address occupies a socket and an entry in the kernel's neighbor table, which holds 1,024
 	// entries by default.
 	searchBatch = 256
-	// maxReaped is the number of reaped servers that are still searched for. Each takes at most maxName and maxMeta bytes.
+	// maxReaped is the maximum number of failed servers that the agent keeps searching for after it
+	// has removed them from its member list. The name and tags of each take at most maxName plus
+	// maxMeta bytes.
 	maxReaped = 32
-	// silentProbes is the number of probe intervals without an ack after which an agent assumes that it was cut off.
+	// silentProbes is the number of probe intervals without any response to its pings after which
+	// an agent assumes that it was cut off from the pool.
 	silentProbes = 15
 	// maxProbes is the maximum number of members that are checked at once after a broken
 	// connection. Further members are left to memberlist's normal probes. It also limits the other
 	// kinds of background checks of members.
 	maxProbes = 256
-	// witnessPings is the maximum number of pings that are sent for one kindWitnessRequest.
+	// witnessPings is the maximum number of pings that this agent sends to a member when a server
+	// of an earlier release asks whether that member is reachable (kindWitnessRequest).
 	witnessPings = 3
 	// maxJoin is the maximum number of addresses in one join, and maxJoinExpanded the maximum
 	// number after host names are resolved.
@@ -139,8 +147,8 @@ const (
 	// smallPool is the pool size above which periodic work is done less often.
 	smallPool = 32
 	// reassertInterval is how often a member with a new address or name repeats its join while
-	// other members still list the old one. reassertLimit is how long a planned attempt stays
-	// valid.
+	// other members still list the old one. reassertLimit is how long a request for such a join
+	// stays pending before it is dropped.
 	reassertInterval = time.Second
 	reassertLimit    = 2 * time.Minute
 	// catchUpAfter is the base delay between a join and the first extra state exchange; a random
@@ -158,8 +166,8 @@ const (
 	// long it remembers a confirmed conflict. It is longer than ReclaimTime, for which a failed
 	// member's name stays reserved.
 	awaitLimit = time.Minute
-	// maxFormer is the maximum number of its own former names for which a renamed node announces a
-	// leave.
+	// maxFormer is the maximum number of former names that a renamed node remembers. The node
+	// announces a leave for each of them.
 	maxFormer = 16
 	// maxDisputes is the maximum number of conflicts over names and node IDs that are remembered.
 	maxDisputes = 64
@@ -172,9 +180,9 @@ const (
 	// for belonging to another cluster. A client agent without a live server tries to join those
 	// addresses.
 	maxDroppedAddrs = 256
-	// exchangeSpread is the maximum random delay before a state exchange that many members would
-	// otherwise start with the same agent at once, for example after it restarted in another
-	// cluster.
+	// exchangeSpread is the maximum random delay before an exchange of member lists. The delay
+	// keeps many members from contacting the same agent at once, for example after that agent has
+	// restarted in another cluster.
 	exchangeSpread = time.Second
 	// These limits control how a member that has changed its cluster looks for the members of the
 	// new cluster (see [rejoiner.seek]):
@@ -189,8 +197,8 @@ const (
 	seekTries   = 7
 	seekEach    = 4
 	seekLimit   = 2 * time.Second
-	// heardProbes is the number of probe intervals before this member's leave in which contact with
-	// another member still counts for [Pool.HeardLately].
+	// heardProbes is how many probe intervals before this member's leave its last contact with
+	// another member may be, for [Pool.HeardLately] to return true.
 	heardProbes = 3
 	// tagsLimit is how long [Pool.SetTags] waits for memberlist to broadcast the new tags.
 	tagsLimit = time.Second

@@ -58,10 +58,10 @@ func (m *Member) Recovered() time.Time { return recoveredAt(m.Tags) }
 // later.
 func (m *Member) Succeeds(other Member) bool { return succeeds(m.Tags, other.Tags) }
 
-// avoids reports whether this client agent, which currently has no cluster ID, must reject the
-// server with the given tags. The agent never returns to a cluster that its last cluster superseded
-// through a recovery. For homeFirst after it starts, it also rejects all other related clusters, to
-// give its own servers time to respond.
+// avoids reports whether this client agent, while it has no cluster ID, must reject the server with
+// the given tags. The agent never returns to a cluster that its last cluster superseded through a
+// recovery. For homeFirst after it starts, it also rejects all other related clusters, to give its
+// own servers time to respond.
 func (i *identity) avoids(tags map[string]string) bool {
 	home := i.home.Load()
 	return home != nil && tags["role"] == RoleServer && related(*home, tags) && (succeeds(*home, tags) || time.Since(i.started) < homeFirst)
@@ -83,8 +83,8 @@ func (i *identity) setHome(server map[string]string) bool {
 func (c *common) rememberHome() {
 	var server map[string]string
 	for _, r := range c.table.servers {
-		// Prefer a server that has PredecessorTag. A server omits the tag if its other tags leave
-		// no space.
+		// Prefer the tags of a server that has PredecessorTag. Not every server of a recovered
+		// cluster has that tag, because a server omits it if its other tags use up the size limit.
 		if r.meta.tags[ClusterTag] == c.self.cluster() && server[PredecessorTag] == "" {
 			server = r.meta.tags
 		}

@@ -9,7 +9,8 @@ import (
 // members maps member names to their records.
 type members map[string]*record
 
-// find returns the record of an incarnation, or nil.
+// find returns the record of the member that key names, or nil if the member is unknown or the
+// record describes another run of its agent.
 func (m members) find(key incarnationKey) *record {
 	if r := m[key.name]; r != nil && r.meta.incarnation == key.incarnation {
 		return r

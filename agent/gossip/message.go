@@ -22,14 +22,15 @@ const (
 	kindProbeRequest byte = 4
 	// kindReport is a crash report: a server found the member's gossip port closed.
 	kindReport byte = 5
-	// kindHeard clears all earlier crash reports about a member, because the sender has had direct
-	// contact with it.
+	// kindHeard says that the sender has had direct contact with a member. It clears all earlier
+	// crash reports about that member.
 	kindHeard byte = 6
 	// kindWitnessRequest is a server's request to check whether a member is reachable. Only earlier
 	// releases send it.
 	kindWitnessRequest byte = 7
-	// kindSilent: a server reports a member as unresponsive. Only earlier releases send it.
-	// The member refutes it; all others leave the decision to memberlist.
+	// kindSilent is a server's report that a member does not respond. Only earlier releases send
+	// it. The reported member refutes the report. All other members ignore it, and leave the
+	// decision to memberlist.
 	kindSilent byte = 8
 	// kindLeaveAck acknowledges a leave to the member that is leaving.
 	kindLeaveAck byte = 9
@@ -61,8 +62,8 @@ type message struct {
 	// time is the sender's Lamport time, which is later than that of every message the sender has
 	// received.
 	time uint64
-	// name and incarnation identify the member that the message is about. For an event, they
-	// identify the sender.
+	// name and incarnation identify the member, and the run of its process, that the message is
+	// about. For an event, they identify the sender.
 	name        string
 	incarnation uint64
 	// from is the sender's name. In a kindCluster message, it is the sender's cluster ID.
@@ -141,8 +142,8 @@ type exchange struct {
 	members     []sharedMember
 }
 
-// sharedMember is one entry of an [exchange]: a member that has failed or left, or that was the
-// subject of a leave.
+// sharedMember is one entry of an [exchange]. It describes a member that has failed or left, or for
+// which a leave was announced.
 type sharedMember struct {
 	name    string
 	addr    netip.Addr

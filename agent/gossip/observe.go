@@ -76,11 +76,14 @@ func (c *changeNotifier) count(now, before Status, lasted time.Duration) {
 }
 
 // renamed logs that a node has a new name, and blocks its old address for a while if memberlist
-// still considers the old name alive.
+// still considers the old name alive. That can happen if a suspended host has lost its node ID to a
+// clone. When the host resumes, the pool rejects it until the clone is gone.
 func (c *changeNotifier) renamed(r, old *record) {
 	c.logger.Info("a member was renamed", "member", r.name, "before", old.name, "address", r.addrPort())
 	if at := old.addrPort(); old.listedAlive && !c.table.records.anyoneAt(at) {
-		// If the old process resumed now, memberlist would keep listing the node under both names.
+		// If the process with the old name was only suspended and resumed now, memberlist would
+		// keep listing the node under both names. Block that process's address until memberlist has
+		// declared it dead.
 		c.blocked.add(at, time.Now().Add(2*c.timing.failureTimeout(c.table.living())))
 	}
 }

@@ -209,7 +209,8 @@ func TestRejoinSkipsKnownMembers(t *testing.T) {
 		before := v.Traffic().Dials
 		h = v.open(n+1, rareExchanges, saved)
 		synctest.Wait()
-		// Each of the n members is pinged first.
+		// Subtract n dials, because the search pings each of the n members before it exchanges
+		// state with any.
 		if got := v.Traffic().Dials - before - n; got > 2 || h.Live() <= n {
 			t.Errorf("%d state exchanges found %d members", got, h.Live())
 		}

@@ -196,7 +196,12 @@ func (p *Pool) listConfig(cfg Config) *memberlist.Config {
 }
 
 // suspicionMax multiplies the suspicion timeout for a member that only one other member suspects.
-// With 1, such a member gets no extra time.
+// With 1, such a member gets no extra time. With the default of 6, it would be marked as failed
+// only after 24 seconds.
+//
+// The low value has two costs. Slow members are marked as failed sooner, and a member that returns
+// from isolation reports healthy members as failed. Those false failures do not reach the catalog,
+// because the leader first pings each failed member itself.
 const suspicionMax = 1
 
 // Run does the pool's background work until ctx is canceled. It rejoins the members of the snapshot

@@ -37,7 +37,7 @@ var opened atomic.Uint32
 // ownAddress returns a local address that no other pool or process uses, so that a restarted pool
 // finds its port free.
 func ownAddress() netip.AddrPort {
-	if runtime.GOOS != "linux" { // which has all of 127.0.0.0/8
+	if runtime.GOOS != "linux" { // only Linux routes all of 127.0.0.0/8 to loopback
 		return netip.MustParseAddrPort("127.0.0.1:0")
 	}
 	return nextAddress()
@@ -308,7 +308,7 @@ func TestForceLeave(t *testing.T) {
 		if err := nodes[0].ForceLeave(context.Background(), "nobody", false); !strings.Contains(fmt.Sprint(err), "nobody") {
 			t.Errorf("an unknown name gives %v", err)
 		}
-		// A live member contradicts, and is never seen to leave.
+		// A live member refutes a forced leave, and never appears to have left.
 		if err := nodes[0].ForceLeave(context.Background(), "n3", true); err != nil {
 			t.Fatal(err)
 		}
@@ -336,7 +336,8 @@ func TestForceLeave(t *testing.T) {
 		if err := nodes[2].ForceLeave(context.Background(), "n3", true); err == nil {
 			t.Error("a pruned member is still known")
 		}
-		// A new member does not hear of it either, and the name is free.
+		// A member that joins later does not learn of the pruned member, and the pruned member's
+		// name can be used again.
 		late := open(t, 9)
 		late.join(nodes[2])
 		late.waitAll(maxWait, Alive, nodes[:3]...)
@@ -392,7 +393,7 @@ func TestEventsComeOnce(t *testing.T) {
 		var mu sync.Mutex
 		got := map[string]int{}
 		nodes := cluster(t, 5, 1, func(cfg *Config) {
-			cfg.Timing.RetransmitMult = 20 // else one of a hundred misses an event now and then
+			cfg.Timing.RetransmitMult = 20 // otherwise one of 100 members occasionally misses an event
 			name := cfg.Self.Name
 			cfg.Event = func(kind byte, _ uint64, payload []byte) {
 				mu.Lock()
@@ -402,7 +403,7 @@ func TestEventsComeOnce(t *testing.T) {
 		})
 		for i := range 20 {
 			payload := fmt.Appendf(nil, "event %d", i)
-			if i%4 == 0 { // as large as it may be
+			if i%4 == 0 { // an event of the maximum size
 				payload = append(payload, make([]byte, MaxEvent-len(payload))...)
 			}
 			if err := nodes[i%5].Broadcast(byte(i), payload); err != nil {

@@ -34,9 +34,10 @@ func (d *crashDetector) connectionLost(id string) {
 	}
 }
 
-// begin starts a crash check of a member's incarnation, unless one is in progress. first is true if
-// this server noticed the problem itself, and should ask the other servers to check too. The caller
-// must hold the table's mutex.
+// begin starts checking whether the process that key identifies has crashed, unless such a check is
+// in progress. first is true if this server noticed the problem itself, and should ask the other
+// servers to check too, so that their reports arrive together. The caller must hold the table's
+// mutex.
 func (d *crashDetector) begin(key incarnationKey, first bool) {
 	r := d.table.records.find(key)
 	if !d.self.server || key.name == d.self.name || d.table.leaving || r == nil || r.gone() || r.stopping {
@@ -111,8 +112,9 @@ func (d *crashDetector) askServers(key incarnationKey) {
 	d.send(to, m)
 }
 
-// report sends all members a crash report about an incarnation. A member that has announced a clean
-// stop is reported only if overdue is true, which means that it did not restart in time.
+// report tells all members that the process that key identifies has crashed. A member that has
+// announced a clean stop is reported only if overdue is true, which means that it did not restart
+// in time.
 func (d *crashDetector) report(key incarnationKey, at netip.AddrPort, overdue bool) {
 	d.table.mu.Lock()
 	if r := d.table.records.find(key); r == nil || r.gone() || (r.stopping && !overdue) || d.table.leaving {

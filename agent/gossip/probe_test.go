@@ -59,7 +59,8 @@ func TestOneOfTwoServersIsNotEnough(t *testing.T) {
 		defer nodes[0].table.mu.Unlock()
 		return nodes[0].table.records["n3"].meta.incarnation
 	}()
-	// A report of one server, and one in the name of a client.
+	// Send one crash report from a server, and one from a client agent. Only the server's report
+	// counts, which is not enough to mark the member as failed.
 	for _, from := range []string{"n0", "n2"} {
 		nodes[1].table.mu.Lock()
 		m := message{kind: kindReport, time: nodes[1].table.clock.tick() + 5, name: "n3", incarnation: incarnation, from: from}
@@ -102,7 +103,7 @@ func TestResetConnectionsAreNotDeath(t *testing.T) {
 func TestQuickRestartNeverFails(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
-		const grace = 6 * time.Second // the start of a member is a matter of milliseconds
+		const grace = 6 * time.Second // far longer than a member needs to start
 		gracious := func(cfg *Config) { cfg.Timing.RefusalGrace = grace }
 		nodes := cluster(t, 5, 3, slow, gracious)
 		at := nodes[4].Addr()
@@ -137,7 +138,8 @@ func TestOverlayIsCleared(t *testing.T) {
 	t.Run("by an answer", func(t *testing.T) {
 		t.Parallel()
 		nodes := cluster(t, 5, 3)
-		// Only the first member hears the reports, and soon a ping's answer.
+		// Only the first member receives the false crash reports. The response to its next ping
+		// must clear them.
 		report(nodes, "n4", false)
 		if got := nodes[0].status("n4"); got != Failed {
 			t.Fatalf("two reports make it %s", got)

@@ -51,7 +51,8 @@ func (p *Pool) Size() int { return int(p.table.size.Load()) }
 // Live returns the number of live members, including this one.
 func (p *Pool) Live() int { return int(p.table.live.Load()) }
 
-// listed returns the members of one of the table's maps, except for pruned ones.
+// listed converts records, which is one of the member table's maps, to a list of members. It omits
+// the members that an operator has pruned.
 func (p *Pool) listed(records members) []Member {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
@@ -81,7 +82,8 @@ func (p *Pool) RTT(name string) (time.Duration, bool) {
 
 // HeardLately reports whether this agent has had direct contact with any other member recently.
 // Call it right after [Pool.Leave] fails, to find out whether some member probably received the
-// leave without acknowledging it.
+// leave without acknowledging it. Members of older releases do that. A leaving server uses the
+// result to decide whether to wait for its removal from Raft.
 func (p *Pool) HeardLately() bool {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
@@ -112,9 +114,9 @@ func (p *Pool) Disputes() []string {
 	return p.disputes.list()
 }
 
-// Places returns how often this member has replaced an entry of its own node under a former name.
-// When the count rises, the caller should sync with the catalog, because the leader may have
-// registered the node under the former name.
+// Places returns how often this agent has found its own node listed under a former name, and has
+// replaced that entry. When the count rises, the caller should sync with the catalog, because the
+// leader may have registered the node under the former name.
 func (p *Pool) Places() int {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()

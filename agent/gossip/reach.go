@@ -9,9 +9,9 @@ import (
 const (
 	// reachPings is how many pings [Pool.Reach] sends to a member that does not respond.
 	reachPings = 3
-	// rejoinTime is how long after its failure a member still counts as reachable if it responds to
-	// a ping. A member that has not rejoined by then is unable to, so its check results no longer
-	// reach the catalog either.
+	// rejoinTime is how long after a member was marked as failed [Pool.Reach] still counts it as
+	// reachable if it responds to a ping. A member that has not rejoined the pool within that time
+	// is unable to rejoin, so its check results no longer reach the catalog either.
 	rejoinTime = time.Minute
 )
 

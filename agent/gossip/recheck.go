@@ -30,7 +30,8 @@ func (r *rejoiner) recheck(ctx context.Context) {
 	}
 }
 
-// recentlyFailed returns a random sample of the members to recheck.
+// recentlyFailed returns a random sample of the members that memberlist has declared dead within
+// the last recheckFor, so that the caller can ping them.
 func (r *rejoiner) recentlyFailed() []candidate {
 	r.table.mu.Lock()
 	defer r.table.mu.Unlock()

@@ -21,12 +21,15 @@ type record struct {
 	meta meta
 	id   string // the node ID, from the tag "id"
 
-	// listedAlive is true while memberlist does not consider the member dead. superseded overrides
-	// memberlist, and sets listedAlive to false. It means that the agent has restarted in another
-	// cluster, and still answers memberlist's probes under the same name.
+	// listedAlive is true while memberlist does not consider the member dead.
+	//
+	// superseded is true if the agent has restarted in another cluster. memberlist cannot notice
+	// that, because the new process still answers its pings under the same name. listedAlive is
+	// then set to false anyway.
 	listedAlive, superseded bool
-	// leaveAt and aliveAt are the Lamport times of the last leave and of the member's last
-	// refutation. The later of the two applies. flags holds the flags of the leave.
+	// leaveAt is the Lamport time of the last announcement that the member leaves, and aliveAt that
+	// of the member's last denial (refutation) of such an announcement. The later of the two
+	// applies. flags holds the flags of the leave.
 	leaveAt, aliveAt uint64
 	flags            byte
 	// reports maps each server that found the member's port closed to the Lamport time of its
@@ -35,11 +38,12 @@ type record struct {
 	reports      map[string]uint64
 	crashed      bool
 	lastReportAt uint64
-	// heardAt is the time of the last direct contact.
+	// heardAt is when this agent last had direct contact with the member.
 	heardAt time.Time
-	// listedAt is when memberlist first listed any incarnation of the member as alive.
+	// listedAt is when memberlist first listed the member as alive. A restart of the member does
+	// not reset it.
 	listedAt time.Time
-	// verifyStartedAt is the time of the first call of [Pool.Verify] for this incarnation.
+	// verifyStartedAt is when [Pool.Verify] was first called for the member's current process.
 	verifyStartedAt time.Time
 	// renamed is true if the node has reappeared under another name, so it will not return under
 	// this name.
@@ -57,11 +61,14 @@ func (r *record) key() incarnationKey      { return incarnationKey{r.name, r.met
 func (r *record) addrPort() netip.AddrPort { return netip.AddrPortFrom(r.addr, r.port) }
 func (r *record) isServer() bool           { return r.meta.tags["role"] == RoleServer }
 
-// hasLeave reports whether there is a leave that the member has not refuted.
+// hasLeave reports whether a leave was announced for the member, and the member has not denied
+// (refuted) it since.
 func (r *record) hasLeave() bool { return r.leaveAt > r.aliveAt }
 
 // gone reports whether the member is no longer running: memberlist considers it dead, servers have
-// reported its crash, or it has completed its own leave.
+// reported its crash, or it has completed its own leave. A member that only the servers' reports
+// have marked as gone returns at any direct contact. One that memberlist has declared dead must
+// announce itself again.
 func (r *record) gone() bool {
 	return !r.listedAlive || r.crashed || (r.hasLeave() && r.flags&leaveOwn != 0 && r.flags&leaveFinal != 0)
 }
@@ -70,7 +77,8 @@ func (r *record) gone() bool {
 func (r *record) hidden() bool { return r.gone() && r.hasLeave() && r.flags&leavePrune != 0 }
 
 // deriveStatus computes the member's status from memberlist's view, the last leave and the crash
-// reports. It never uses the previous status.
+// reports. It never uses the previous status. A leave that an operator has forced counts only after
+// the member has stopped responding, so a live member never appears to have left.
 func (r *record) deriveStatus() Status {
 	switch {
 	case r.gone() && r.hasLeave():

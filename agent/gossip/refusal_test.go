@@ -147,7 +147,8 @@ func TestEncryption(t *testing.T) {
 		key := bytes.Repeat([]byte{7}, 24)
 		nodes := cluster(t, 3, 1, func(cfg *Config) { cfg.Key, cfg.VerifyIncoming, cfg.VerifyOutgoing = key, true, true })
 		_ = nodes
-		// The three steps of turning it on: at each, old and new members are mixed.
+		// Go through the three steps of enabling encryption in a running pool. At each step, a
+		// member with the old settings must be able to join one with the new settings.
 		for _, step := range []struct{ inA, outA, inB, outB, keyA bool }{
 			{false, false, false, false, false},
 			{false, false, false, true, true},
@@ -185,7 +186,7 @@ func TestNameOfTheDeadIsKeptForAWhile(t *testing.T) {
 		text := heir.tryJoin(nodes[0])
 		contains(t, text, nodeID(2), nodeID(3), "muster force-leave n2", heir.Addr().String(), nodes[2].Addr().String())
 		heir.wait(maxWait, "the name is free", func() bool {
-			time.Sleep(100 * time.Millisecond) // each attempt is a change, which ends the wait's own pause
+			time.Sleep(100 * time.Millisecond) // each attempt changes the pool, so the wait itself never pauses
 			n, err := heir.Join(context.Background(), []string{nodes[0].Addr().String()})
 			return n == 1 && err == nil
 		})

@@ -22,9 +22,9 @@ type rejoiner struct {
 	reassertUntil time.Time   // set while others list an earlier run of this agent
 	reasserted    bool        // the last call of reassert contacted a member
 	catchUps      []time.Time // times of the planned extra state exchanges
-	movingUntil   time.Time   // until then, a new cluster ID starts a seek
+	movingUntil   time.Time   // until then, a new cluster ID starts a search for that cluster's members
 	movedFrom     string      // ID of the cluster that this member has left
-	seeks         uint64      // counts cluster changes; a change ends a running seek
+	seeks         uint64      // counts cluster changes; a change ends a running search
 }
 
 // reconnect joins the address of one random failed server. It accepts any agent at that address,
@@ -45,7 +45,8 @@ func (r *rejoiner) reconnect(ctx context.Context) {
 			failed = append(failed, at)
 		}
 	}
-	// However large the pool, about smallPool client agents try each address per interval.
+	// Each client agent takes part only at random, so that about smallPool client agents try to
+	// reconnect in each interval, however large the pool is.
 	skip := r.table.leaving || (!r.self.server && rand.IntN(r.table.living()) >= smallPool*len(failed))
 	r.table.mu.Unlock()
 	if len(failed) == 0 || skip {
@@ -94,8 +95,8 @@ func (r *rejoiner) randomOther() (at netip.AddrPort, ok bool) {
 	return others[rand.IntN(len(others))].addrPort(), true
 }
 
-// reassertSoon makes the next call of reassert join again, because other members still list an
-// earlier run of this agent. The caller must hold the table's mutex.
+// reassertSoon schedules another join (see [rejoiner.reassert]), because other members still list
+// an earlier run of this agent. The caller must hold the table's mutex.
 func (r *rejoiner) reassertSoon() { r.reassertUntil = time.Now().Add(reassertLimit) }
 
 // reassert exchanges state with a random member if other members still list an earlier run of this
@@ -158,8 +159,8 @@ func (r *rejoiner) planCatchUps() {
 	}
 }
 
-// catchUpAt schedules a state exchange for the time t, ahead of all other planned exchanges. The
-// caller must hold the table's mutex.
+// catchUpAt schedules an extra exchange of member lists for the time t, ahead of all other planned
+// exchanges. The caller must hold the table's mutex.
 func (r *rejoiner) catchUpAt(t time.Time) { r.catchUps = slices.Insert(r.catchUps, 0, t) }
 
 // catchUp exchanges state with a random member if a planned exchange is due.
@@ -197,8 +198,9 @@ func (r *rejoiner) clusterChanged(before string) {
 	}
 }
 
-// seek exchanges state with agents that may belong to this member's new cluster, for seekTries
-// rounds. It stops early if the cluster changes again, which makes r.seeks differ from number.
+// seek exchanges state with agents that may belong to the cluster to which this agent has moved,
+// for seekTries rounds. number is the value of r.seeks when the search began. If the agent changes
+// its cluster again, r.seeks changes, and the search stops.
 func (r *rejoiner) seek(number uint64) {
 	wait := seekFirst
 	// All client agents change their cluster at once, so a random delay spreads their exchanges.
@@ -223,8 +225,9 @@ func (r *rejoiner) seek(number uint64) {
 	}
 }
 
-// seekTargets returns up to seekEach random addresses of servers and of dropped members. The caller
-// must hold the table's mutex.
+// seekTargets returns up to seekEach random addresses to contact after this agent has changed its
+// cluster. They belong to servers, and to members that it had dropped for belonging to another
+// cluster. The caller must hold the table's mutex.
 func (r *rejoiner) seekTargets() []netip.AddrPort {
 	var out []netip.AddrPort
 	for _, m := range r.table.records {

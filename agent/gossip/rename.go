@@ -16,7 +16,7 @@ type formerNames struct {
 	takeovers int                        // see Pool.Places
 }
 
-// remember records that c is an earlier run of this node, under another name.
+// remember records that c is an earlier run of this agent, which had another node name.
 func (f *formerNames) remember(c candidate) {
 	key := incarnationKey{c.name, c.meta.incarnation}
 	if _, known := f.leaves[key]; known || len(f.leaves) >= maxFormer {
@@ -26,8 +26,9 @@ func (f *formerNames) remember(c candidate) {
 	f.logger.Info("this node was renamed; replacing its previous membership", "before", c.name, "address", c.at)
 }
 
-// noteListed records that another member lists the given incarnation under this member's name. If
-// that is the current incarnation, a pending rename is complete.
+// noteListed is called when another member's list has an entry with this agent's name, and gets the
+// incarnation in that entry. If that is the incarnation of this process, the other member knows the
+// node's new name, and a pending rename is complete.
 func (f *formerNames) noteListed(incarnation uint64) {
 	if f.listed || incarnation != f.self.incarnation {
 		return
@@ -38,7 +39,8 @@ func (f *formerNames) noteListed(incarnation uint64) {
 	}
 }
 
-// forget clears the former names. It is called once the contacted members no longer list them.
+// forget clears the list of this node's former names. It is called once the members that this agent
+// contacts no longer list those names.
 func (f *formerNames) forget() {
 	if len(f.leaves) > 0 {
 		clear(f.leaves)

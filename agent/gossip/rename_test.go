@@ -27,8 +27,8 @@ func TestRenamedNodesTakeTheirPlace(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		renamed map[int]string
-		moved   bool // they come back at new addresses
-		failed  bool // they were missed before
+		moved   bool // the renamed agents return at new addresses
+		failed  bool // the agents were marked as failed before they returned
 	}{
 		{"a client at its address", map[int]string{3: "new"}, false, false},
 		{"a client at another address", map[int]string{3: "new"}, true, false},
@@ -71,7 +71,7 @@ func TestRenamedNodesTakeTheirPlace(t *testing.T) {
 					})
 				}
 				for i := range c.renamed {
-					// As agents do that have a list of addresses, until somebody lets them in.
+					// Repeat the join until it succeeds, as an agent with retry_join does.
 					nodes[i].wait(maxWait, "it joined", func() bool {
 						n, err := nodes[i].Join(t.Context(), []string{nodes[(i+1)%4].Addr().String()})
 						return n == 1 && err == nil

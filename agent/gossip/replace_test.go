@@ -142,7 +142,8 @@ func TestNextLifeOfTheSameClusterNeverFails(t *testing.T) {
 	nodes[0].kill()
 	next := open(t, 0, server, func(cfg *Config) { cfg.Bind = at })
 	settleCluster(t, next, strings.Repeat("a", 32))
-	// It joins nobody: the others find out by its answers.
+	// The restarted member joins nobody. The other members must learn of its new process from its
+	// responses to their pings.
 	for _, n := range nodes[1:] {
 		n.wait(time.Minute, "it is known again", func() bool {
 			n.table.mu.Lock()
@@ -174,7 +175,7 @@ func TestOldNewsOfAMemberThatCameOver(t *testing.T) {
 			t.Error("it was not dropped")
 		}
 		n.table.mu.Unlock()
-		n.join(nodes[1]) // who tells of it
+		n.join(nodes[1]) // that member passes on the news
 		n.wait(maxWait, "it is there again", func() bool { return belongs(n, "n2", strings.Repeat("a", 32)) })
 	})
 }

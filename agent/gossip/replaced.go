@@ -28,7 +28,8 @@ type replacements struct {
 }
 
 // replacedBy returns the record of the live member that c appears to have replaced, or nil. That is
-// the case if c has the member's name and address, but a different incarnation and cluster.
+// the case if c has the member's name and address, but is another process and belongs to another
+// cluster.
 func (p *replacements) replacedBy(c candidate) *record {
 	r := p.table.records[c.name]
 	if r == nil || r.name == p.self.name || !r.listedAlive || r.meta.incarnation == c.meta.incarnation || r.addrPort() != c.at || !p.self.foreign(c.meta.tags) {
@@ -37,8 +38,8 @@ func (p *replacements) replacedBy(c candidate) *record {
 	return r
 }
 
-// checkRumor starts a state exchange if gossip suggests that c has replaced a member. The gossip
-// alone is not trusted, because it may be outdated.
+// checkRumor contacts a member's address if gossip says that the agent c, of another cluster, has
+// replaced the member there. The gossip alone is not trusted, because it may be outdated.
 func (p *replacements) checkRumor(c candidate) {
 	if r := p.replacedBy(c); r != nil {
 		p.exchangeWith(r, 0)
@@ -53,9 +54,9 @@ func (p *replacements) handleProbeRequest(m message) {
 	}
 }
 
-// exchangeWith exchanges state with the agent at a member's address, after a random delay of up to
-// within. If that agent is a new incarnation of the member, the exchange either admits it or shows
-// that it belongs to another cluster.
+// exchangeWith exchanges member lists with the agent at a member's address, after a random delay of
+// up to within. If the member has restarted, the exchange either admits its new process, or shows
+// that the process belongs to another cluster.
 func (p *replacements) exchangeWith(r *record, within time.Duration) {
 	at := r.addrPort()
 	if _, asked := p.exchanging[at]; asked || len(p.exchanging) >= maxProbes || p.table.leaving || r.name == p.self.name || !r.listedAlive {
@@ -115,8 +116,9 @@ func (p *replacements) markSuperseded(r *record, c candidate) {
 	}
 }
 
-// revive undoes markSuperseded after direct contact with the same incarnation, which shows that it
-// is still running.
+// revive makes a member alive again that markSuperseded has marked as failed. It is called after
+// direct contact with the member's original process, which shows that the process was not replaced
+// after all.
 func (p *replacements) revive(key incarnationKey) {
 	if r := p.table.records.find(key); r != nil && r.superseded {
 		r.listedAlive, r.superseded = true, false

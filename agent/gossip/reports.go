@@ -16,7 +16,7 @@ func (t *table) applyReport(m message, now time.Time) bool {
 	r.reports[m.from] = m.time
 	r.lastReportAt = max(r.lastReportAt, m.time)
 	if r.isServer() {
-		t.evaluateReports(t.records, now) // reports about others may have waited for this server
+		t.evaluateReports(t.records, now) // other members' crash reports may have lacked only this server's
 	} else {
 		t.evaluateReports(members{r.name: r}, now)
 	}
@@ -47,8 +47,9 @@ func (t *table) evaluateReports(reported members, now time.Time) {
 	}
 }
 
-// heard records direct contact with an incarnation of another member. If the member was
-// reported, it returns the message that clears the reports.
+// heard records direct contact with the process of another member that key identifies. If servers
+// have reported that process as crashed, heard returns the message that tells all members to clear
+// those reports.
 func (t *table) heard(key incarnationKey, now time.Time) (m message, clears bool) {
 	r := t.records.find(key)
 	if r == nil || r.name == t.self.name {
@@ -96,8 +97,8 @@ func (t *table) applyRefutation(m message, now time.Time) bool {
 // been refuted.
 func (t *table) refute(about message) (refutation message, needed bool) {
 	self := t.records[t.self.name]
-	// A message with the same Lamport time as the last refutation needs a new refutation. Its
-	// sender had not seen the last one, and other members may have received the message first.
+	// Refute the message even if it has the same Lamport time as this agent's last refutation. Its
+	// sender had not seen that refutation, and other members may have received the message first.
 	if t.leaving || self == nil || about.incarnation != t.self.incarnation || about.time < self.aliveAt {
 		return message{}, false
 	}

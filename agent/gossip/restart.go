@@ -67,14 +67,14 @@ func (s *searcher) formerAddresses() (out []netip.AddrPort) {
 	return out
 }
 
-// sweep pings all absent members once, in batches, until one responds. A restarted server needs
-// this because no other member may know its new address.
+// sweep pings every member with which this agent has no contact once, in batches, until one
+// responds. A restarted server needs this because no other member may know its new address.
 func (s *searcher) sweep(ctx context.Context) {
 	for batch := range slices.Chunk(slices.Concat(s.absentees()), searchBatch) {
 		if !s.alone() || ctx.Err() != nil {
 			return
 		}
-		_, _ = s.contact(ctx, batch) // rejoin logs the failure
+		_, _ = s.contact(ctx, batch) // the caller, rejoin, logs the failure
 	}
 }
 

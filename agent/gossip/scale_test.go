@@ -124,7 +124,7 @@ func TestLeaveIsQuickWithRealTimings(t *testing.T) {
 		}
 		slices.Sort(took)
 		t.Logf("all saw the leave after %s", took)
-		if median := took[len(took)/2]; median > 3*time.Second { // it is a tenth of a second
+		if median := took[len(took)/2]; median > 3*time.Second { // the median is normally about 0.1 s
 			t.Errorf("the median is %s", median)
 		}
 	})
@@ -147,7 +147,8 @@ func TestManyJoinAtOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("100 pools")
 	}
-	// Not parallel: the burst of joins would starve the members of other tests.
+	// This test is not parallel, because the burst of joins would take CPU time from the members of
+	// other tests.
 	const many = 100
 	var log lines
 	quiet := func(cfg *Config) {

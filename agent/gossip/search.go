@@ -27,7 +27,9 @@ type searcher struct {
 	lastAck time.Time // guarded by the table's mutex
 }
 
-// run searches periodically until ctx ends.
+// run periodically searches for members with which this agent has lost contact, until ctx ends.
+// Servers always search. A client agent searches only while it knows no live server, and then only
+// at random, so that a server that returns need not exchange state with every client agent.
 func (s *searcher) run(ctx context.Context) {
 	least := s.timing.ReconnectInterval / searchesPerReconnect
 	for backoff.Sleep(ctx, least+rand.N(least+1)) {
@@ -92,8 +94,8 @@ func (s *searcher) contact(ctx context.Context, targets []absentee) (joined int,
 	return joined, err
 }
 
-// needs reports whether joining a is still useful. An earlier join may already have found that
-// member, or may have given this client agent a server.
+// needs reports whether it is still useful to join the absent member a. An earlier join may already
+// have found that member, or may have given this client agent a server.
 func (s *searcher) needs(a absentee) bool {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()

@@ -37,7 +37,8 @@ func keptIn(dir string) func(*Config) {
 	return func(cfg *Config) { cfg.SnapshotPath = filepath.Join(dir, cfg.Self.Name) }
 }
 
-// reopen restarts member i at the address that member number at would have.
+// reopen restarts the member with the number i, at the address that belongs to the member number
+// at.
 func (v virtualPool) reopen(h *host, i, at int, change ...func(*Config)) *host {
 	_ = h.Close()
 	return v.open(at, append([]func(*Config){func(cfg *Config) {

@@ -117,7 +117,8 @@ func SavedNames(path string) map[string]string {
 	}
 	names := map[string]string{}
 	for _, m := range s.Members {
-		// A renamed node is also listed under its former name.
+		// A renamed node is listed under both its former and its current name. Prefer the entry
+		// that is alive.
 		if meta, err := decodeMeta(m.Meta); err == nil && (m.Status == Alive || names[meta.tags["id"]] == "") {
 			names[meta.tags["id"]] = m.Name
 		}
@@ -178,12 +179,14 @@ type snapshot struct {
 	rejoinAfterLeave bool
 	restored         bool // the file listed members to search for
 
-	// saving serializes the saves, so that Pool.Close does not return during another one.
+	// saving serializes the writes of the snapshot file, so that Pool.Close does not return while
+	// another goroutine is still writing the file.
 	saving sync.Mutex
 
 	known []remembered // the file's members, kept until the agent has rejoined
 	// recent is true if the file is younger than LeftTimeout. Other members then still remember
-	// every member that has left since the file was saved.
+	// every member that has left since the file was saved. Only then may the agent list the file's
+	// missing members as failed, because it would otherwise never learn that one of them has left.
 	recent bool
 	next   time.Time // the earliest time of the next periodic save
 	saved  time.Time // the time of the last save
@@ -261,8 +264,9 @@ func (k *snapshot) addMissingAsFailed(now time.Time) {
 	}
 }
 
-// release discards the members that were loaded from the file. Servers that are still unknown to
-// the pool are kept as reaped servers. The caller must hold the table's mutex.
+// release discards the member list that was loaded from the snapshot file. If the pool still does
+// not know one of the servers in it, the search for absent members keeps looking for that server.
+// The caller must hold the table's mutex.
 func (k *snapshot) release() {
 	for _, m := range k.known {
 		k.table.keepReaped(m)

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// maxAttempts is how often a scenario runs if it fails during stalls.
+// maxAttempts is the maximum number of times that a scenario runs if it keeps failing while this
+// process gets no CPU time.
 const maxAttempts = 3
 
 // lastStall is when the latest stall of this process ended, in Unix nanoseconds.

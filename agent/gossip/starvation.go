@@ -70,8 +70,8 @@ func (s *starvation) busy() bool {
 	return time.Now().Before(s.busyUntil)
 }
 
-// active reports whether the process is starved. It also checks whether the timer is overdue, so it
-// returns true right after a pause, before run has resumed.
+// active reports whether the process is starved of CPU time. It also checks whether the timer is
+// overdue, so it returns true right after a pause of the process, before run has resumed.
 func (s *starvation) active() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

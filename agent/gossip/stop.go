@@ -14,6 +14,9 @@ const eventStopping byte = 0xFF
 // AnnounceStop tells the servers that this member is about to stop without leaving. The servers
 // then do not treat its closed port as a crash, and mark it as failed only if it stays silent for
 // several seconds.
+//
+// The notice is sent twice and is not acknowledged, so that stopping never waits for the network.
+// If both packets are lost, or if the servers run release 0.7, the stop counts as a crash.
 func (p *Pool) AnnounceStop() {
 	p.table.mu.Lock()
 	servers, leaving := addresses(p.table.servers.alive(p.self.name)), p.table.leaving
@@ -54,7 +57,9 @@ func (d *crashDetector) recordStop(m message) {
 	})
 }
 
-// isAwaited reports whether an incarnation has neither failed nor been replaced by the next one.
+// isAwaited reports whether this server is still waiting for the restart of a member that has
+// announced its stop. That is the case until the member is marked as failed, or a new process of
+// the member appears.
 func (d *crashDetector) isAwaited(key incarnationKey) bool {
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
@@ -62,7 +67,8 @@ func (d *crashDetector) isAwaited(key incarnationKey) bool {
 	return r != nil && !r.gone()
 }
 
-// restartTime is how long the servers wait at most for a member that has announced its stop.
+// restartTime is how long the servers wait for a member that has announced a clean stop to restart,
+// before they report it as failed.
 func (t Timing) restartTime() time.Duration {
 	return 2 * time.Duration(t.SuspicionMult) * t.ProbeInterval
 }

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// All members but the servers announce a stop. One of them restarts, and one keeps responding.
+// All client agents announce a stop at once, and the servers must mark them as failed together. The
+// exceptions are one agent that restarts, and one that keeps responding.
 func TestMembersThatStopTogetherFailTogether(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {

@@ -24,8 +24,9 @@ type table struct {
 	// more in a larger pool.
 	servers      members
 	byID, byName index
-	// reaped lists failed servers whose records have expired, latest first. They are still searched
-	// for, because a partition can last longer than a record is kept.
+	// reaped lists the failed servers whose records have expired, latest first. The agent keeps
+	// searching for them, because a partition can last longer than a record is kept. It does not
+	// list them as members, or gossip about them.
 	reaped []remembered
 
 	earlyLeaves map[incarnationKey]earlyLeave
@@ -66,8 +67,8 @@ func newTable(self *identity, leftTimeout, failedTimeout time.Duration) *table {
 	}
 }
 
-// newMessage returns a message from this member about the given incarnation, with a new Lamport
-// time.
+// newMessage returns a message from this agent about the member process that the argument about
+// identifies. The message gets a new Lamport time.
 func (t *table) newMessage(kind byte, about incarnationKey) message {
 	m := message{kind: kind, time: t.clock.tick(), name: about.name, incarnation: about.incarnation}
 	switch kind {
@@ -93,8 +94,9 @@ func (t *table) others() []*record {
 // size, it excludes failed and departed members, whose records are kept for days.
 func (t *table) living() int { return len(t.others()) + 1 }
 
-// findActive returns the record of an incarnation that memberlist considers alive, and that has not
-// left. It returns nil if there is none, or if this member is leaving.
+// findActive returns the record of the member process that key identifies, if memberlist considers
+// the member alive and the member has not left. Otherwise it returns nil, as it does while this
+// agent is leaving.
 func (t *table) findActive(key incarnationKey) *record {
 	r := t.records.find(key)
 	if t.leaving || r == nil || !r.listedAlive || r.status == Left {

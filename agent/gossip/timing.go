@@ -93,8 +93,9 @@ func (t Timing) withDefaults() Timing {
 	return t
 }
 
-// failureTimeout is the time from an unanswered probe until memberlist declares the member
-// dead, in a pool of the given size.
+// failureTimeout is the time from an unanswered probe until memberlist declares the member dead, in
+// a pool of the given size. memberlist's own count of members also includes those that died in the
+// last 30 seconds.
 func (t Timing) failureTimeout(living int) time.Duration {
 	if t.Patience > 0 {
 		return t.Patience

@@ -26,8 +26,8 @@ func (p *Pool) refreshUnsynced(ctx context.Context) {
 		}
 		m := members[rand.IntN(len(members))]
 		exchanges.run(incarnationKey{m.name, m.meta.incarnation}, func() {
-			// The ping names the member. Without the ping, the exchange could pull an unrelated
-			// agent that has taken over the address into this pool.
+			// Ping the member by name first. Otherwise the exchange of member lists could pull an
+			// unrelated agent that has taken over the address into this pool.
 			if !p.ping(m.name, m.at) {
 				return
 			}
@@ -75,6 +75,10 @@ type cutDetector struct {
 //
 // The announcement waits for a packet instead of being repeated on a timer. Each announcement
 // cancels the suspicions of the member, so a timer would keep alive a host that can only send.
+//
+// If only this agent's outgoing traffic is lost, it keeps receiving packets and notices no outage,
+// so it can be marked as failed. That can happen without a change of tags too, because memberlist
+// does not repeat a lost refutation.
 func (p *Pool) packetArrived(at time.Time) {
 	wasSilent := at.Sub(p.cuts.lastPacket) > p.timing.ProbeInterval
 	p.cuts.lastPacket = at
@@ -84,7 +88,8 @@ func (p *Pool) packetArrived(at time.Time) {
 	}
 }
 
-// announceAgain gossips this member's current tags with a new incarnation number.
+// announceAgain gossips this member's current tags again. That raises its version counter in
+// memberlist, which overrides all earlier suspicions that the member has failed.
 func (p *Pool) announceAgain() {
 	select {
 	case p.lifecycleLock <- struct{}{}:

@@ -38,7 +38,8 @@ func TestServerFindsOutThatTheTagIsGone(t *testing.T) {
 		v, hosts := newVirtualPool(t, 2, rareExchanges, startsUnsynced)
 		server, client := hosts[0], hosts[1]
 		time.Sleep(time.Minute) // the state exchanges that follow a join have ended
-		// The client still receives packets, so it has no reason to repeat its announcement.
+		// Cut only the client's outgoing traffic. It still receives packets, so it notices no
+		// outage and does not announce its tags again.
 		v.Cut(client.self.name, server.self.name)
 		client.setUnsynced(t, false)
 		for range 19 {
@@ -143,7 +144,8 @@ func TestAnnouncementIsRepeatedOnlyAfterASilence(t *testing.T) {
 			h.packetArrived(time.Now())
 			h.setUnsynced(t, tc.tagChanged)
 			time.Sleep(tc.silence)
-			// The marker reaches the member list only if there is another announcement.
+			// Add a marker tag without publishing it. The marker then appears in the member list
+			// only if the pool announces its tags again.
 			marked, err := h.self.buildMeta(map[string]string{"marker": "1"})
 			if err != nil {
 				t.Fatal(err)

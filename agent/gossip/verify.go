@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// rumorTime is how long a newly learned member entry is distrusted, because it may describe a
-// process that had already crashed. Probes correct such an entry, but slowly if many members are
-// down.
+// rumorTime is how long [Pool.Verify] distrusts the entry of a member that this agent has only just
+// learned of. Such an entry may describe a process that had already crashed. memberlist's pings
+// correct the entry, but slowly if many members are down.
 const rumorTime = 5 * time.Minute
 
 // Verify reports whether m can be trusted to describe the process that currently runs at the

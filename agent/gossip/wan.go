@@ -55,7 +55,8 @@ const (
 	identifyTimeout = 2 * time.Second
 )
 
-// checkMerge applies the pool's MergeFunc.
+// checkMerge asks the pool's [MergeFunc], if there is one, whether this pool may merge with the
+// pool whose members are nodes. It returns an error to reject the merge.
 func (p *Pool) checkMerge(nodes []*memberlist.Node) error {
 	if p.merge == nil {
 		return nil

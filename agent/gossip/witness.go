@@ -10,8 +10,9 @@ type witness struct {
 	active atomic.Int64 // requests in progress
 }
 
-// answer sends kindHeard to the requesting server if the member in question is this member, or
-// responds to a ping. The caller must hold the table's mutex.
+// answer handles a server's request to check whether a member is reachable. It confirms that with a
+// kindHeard message if the member is this agent, or if the member responds to a ping. The caller
+// must hold the table's mutex.
 func (w *witness) answer(m message) {
 	key := incarnationKey{m.name, m.incarnation}
 	server, subject := w.table.records[m.from], w.table.findActive(key)
