@@ -101,8 +101,8 @@ func (a *announcer) announceUnsynced() {
 	if a.table.isBehind() {
 		a.isCutOff, a.outageEnd = true, time.Now()
 		a.cfg.Unsynced()
-		// Wake the syncer. Its pending retry has the normal delay, but from now on it must retry
-		// faster.
+		// Wake the goroutine that writes to the catalog. Its pending retry has the normal delay,
+		// but retries must come sooner while the agent announces itself as unsynced.
 		nudge(a.table.due)
 	}
 }

@@ -130,8 +130,9 @@ type batch struct {
 
 func newBatch() *batch { return &batch{changed: map[entryKey]bool{}, growth: newLedger()} }
 
-// outdates reports whether p reads or changes an entry that the batch already changes. Such a plan
-// must be built again after the batch has been applied.
+// outdates reports whether the planned change p reads or changes an instance or check that the
+// batch already changes. In that case p is based on outdated data, and must be built again after
+// the batch has been applied.
 func (b *batch) outdates(p *plan) bool {
 	for _, key := range append(p.changes(), p.read...) {
 		if b.changed[key] {

@@ -60,8 +60,8 @@ func (t *table) exclusion(owner string) (listed, pending bool) {
 		warns := c.row.Status == health.Warning && s != nil && s.row.Weights.Warning == 0
 		switch {
 		case warns && s.published != nil && s.published.Weights.Warning != 0:
-			// The warning excludes the instance only once the new weight of 0 has reached the
-			// catalog.
+			// The warning takes the instance out of discovery only once the instance's new warning
+			// weight of 0 has reached the catalog.
 			pending = pending || !s.synced
 		case warns || c.row.Status == health.Critical:
 			listed, pending = listed || c.statusListed, pending || !c.synced
@@ -71,7 +71,8 @@ func (t *table) exclusion(owner string) (listed, pending bool) {
 }
 
 // retracts reports whether replacing an instance's row old with next invalidates earlier lookup
-// results. That is the case if the service name, address or port changes, or if a tag is removed.
+// results. That is the case if the service name, the address or a port changes (see [hasMoved]), or
+// if a tag is removed.
 func retracts(old, next *catalog.Service) bool {
 	isDropped := func(tag string) bool { return !slices.Contains(next.Tags, tag) }
 	return hasMoved(old, next) || slices.ContainsFunc(old.Tags, isDropped)

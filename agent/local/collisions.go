@@ -24,16 +24,17 @@ import (
 // holder returns the check that will have the given ID after the plan, as built so far, is applied.
 // It returns nil if the ID is free.
 func (p *plan) holder(id string) *localCheck {
-	// The plan of a load lists every check that will exist, so the table is not consulted.
+	// When the configuration is loaded, the plan lists every check that will exist afterwards, so
+	// the checks in the current table do not matter.
 	if c := p.checks[id]; c != nil || p.reload {
 		return c
 	}
 	return p.check(id)
 }
 
-// qualifiedID returns the ID that a check gets if a check of another owner takes its own: ID~OWNER,
-// or ID~node for a node-level check. It appends more "~" characters if another owner uses that ID
-// too.
+// qualifiedID returns the new ID for a check that must give up the ID id, because a check of
+// another instance uses it. owner is the check's instance. The result is ID~OWNER, or ID~node for a
+// node-level check. If another instance's check has that ID too, more "~" characters are appended.
 func (p *plan) qualifiedID(id, owner string) string {
 	for id += "~" + cmp.Or(owner, "node"); ; id += "~" {
 		if c := p.holder(id); c == nil || c.def.ServiceID == owner {
@@ -49,14 +50,15 @@ func (p *plan) qualifiedID(id, owner string) string {
 // other check moves to its qualified ID. If only the other check is a TTL check, c moves instead,
 // because the other check's client keeps sending updates to that ID.
 //
-// A load places the checks from configuration files first, and those of clients last.
+// When the configuration is loaded, place is called first for the checks from configuration files,
+// and then for the checks that clients have registered.
 func (p *plan) place(c *localCheck) error {
 	id, owner := c.def.ID, c.def.ServiceID
 	other, renamed := p.holder(id), p.ownedCheck(p.qualifiedID(id, owner), owner)
 	c.previous = cmp.Or(p.ownedCheck(id, owner), renamed)
 	if other != nil && p.conflicts(c, other) {
-		// During a load, a TTL check from a configuration file keeps its ID against a client's TTL
-		// check too.
+		// While the configuration is loaded, a TTL check from a configuration file keeps its ID
+		// even if the client's check with the same ID is a TTL check too.
 		isKept := p.reload && c.source == fromClient
 		if other.def.Kind() == check.TTL && (c.def.Kind() != check.TTL || isKept) {
 			return p.moveToQualifiedID(c)
@@ -124,7 +126,8 @@ func (p *plan) moveToQualifiedID(c *localCheck) error {
 	moved := &localCheck{row: &row, def: d, previous: cmp.Or(c.previous, p.ownedCheck(c.def.ID, d.ServiceID))}
 	if d.Kind() == check.TTL {
 		if d.ServiceID == "" {
-			// A node-level TTL check needs no placeholder, because gossip still monitors the node.
+			// A node-level TTL check that loses its ID needs no placeholder check, because gossip
+			// still monitors the node's health.
 			return nil
 		}
 		status := health.Passing
@@ -139,7 +142,8 @@ func (p *plan) moveToQualifiedID(c *localCheck) error {
 		moved.row.ServiceName, moved.row.ServiceTags = row.ServiceName, row.ServiceTags
 	}
 	moved.source, p.checks[id] = c.source, moved
-	// A load does not otherwise write definition files, so it must persist the new ID here.
+	// Save the client's check under its new ID. Loading the configuration writes no definition
+	// files by itself, so the new ID would otherwise not reach the disk.
 	if p.reload && c.source == fromClient {
 		p.store.drop(&p.files, checksFolder, c.def.ID)
 		return p.persistCheck(moved)
@@ -214,8 +218,8 @@ func (p *plan) releaseService(id string) error {
 	return p.finishChecks()
 }
 
-// reassigned returns the check IDs that a plan gives to a check which does not continue the ID's
-// current check. The runners and state files of these IDs belong to the old checks, and must not be
+// reassigned returns the check IDs that the plan p gives to a different check than the one that has
+// the ID now. The runners and state files of these IDs belong to the old checks, and must not be
 // reused.
 func (t *table) reassigned(p *plan) (ids []string) {
 	t.mu.Lock()

@@ -147,9 +147,9 @@ func (p *plan) addContainer(c Container, others map[string]*service, discardOutp
 	return nil
 }
 
-// keepContainers adds the instances of containers to a load, after all other definitions have been
-// added. It skips a container that is invalid, has a conflicting ID or exceeds a limit, so that no
-// container can make the load fail.
+// keepContainers adds the instances that containers define to the plan of [Registry.Load], after
+// all other definitions have been added. It skips a container that is invalid, has a conflicting ID
+// or exceeds a limit, so that no container can make Load fail.
 func (l *loading) keepContainers(containers map[string]Container, discardOutput bool) {
 	for _, id := range slices.Sorted(maps.Keys(containers)) {
 		if len(l.services) < MaxServices && len(l.checks)+2 <= MaxChecks {

@@ -52,8 +52,8 @@ func (t *table) markDeniedUnsynced() {
 	if denied(t.nodeRejection) {
 		t.nodeRejection = nil
 	}
-	// The refused flag stays set, so the entries are still reported as rejected until a write
-	// succeeds.
+	// Leave the entries' refused flag set, so that they are still reported as rejected until a
+	// write succeeds.
 	for id, s := range t.services {
 		if s.refused && denied(s.rejection) {
 			s.synced, t.touched[id] = false, true

@@ -25,8 +25,8 @@ type fakeCatalog struct {
 	checks   map[string]*health.Check
 	diary    []string
 	reads    []time.Time
-	fault    func(c *health.Register) error // of a registration; nil is none
-	down     error                          // of every call
+	fault    func(c *health.Register) error // returns the error for a registration; may be nil
+	down     error                          // if set, every call fails with this error
 	hidden   bool                           // ACLs omit the checks of instances
 	lineage  mvcc.Lineage
 }

@@ -17,8 +17,9 @@ const (
 	// declared means that the status is the initial status from the check's definition, or was
 	// inherited from a check that this check has replaced.
 	declared basis = iota
-	// undecided means that a check from a configuration file has its initial status after the agent
-	// started. A full sync may still replace that status with the result in the catalog.
+	// undecided means that a check from a configuration file still has its initial status, because
+	// the agent has just started. The agent may yet replace that status with the result that it
+	// finds in the catalog.
 	undecided
 	// carried means that the status was carried over from before the agent restarted.
 	carried
@@ -30,7 +31,8 @@ const (
 	observed
 )
 
-// listing says what a full sync has found in the catalog for a check.
+// listing says whether the catalog has a check, according to the agent's latest read of the
+// catalog.
 type listing uint8
 
 const (
@@ -114,8 +116,9 @@ func firstStatus(e evidence) startStatus {
 	return startStatus{initial, "", carried}
 }
 
-// decide sets the status and basis of c to the result of [firstStatus]. row is the check's row in
-// the catalog, or nil. The caller must hold t.mu, unless c is not in the table yet.
+// decide sets the status that the check c has until its first result since the agent started, as
+// [firstStatus] computes it. row is the check's row in the catalog, or nil. The caller must hold
+// t.mu, unless c is not in the table yet.
 func (t *table) decide(c *localCheck, l listing, row *health.Check) {
 	first := firstStatus(evidence{def: &c.def, source: c.source, saved: c.saved, boot: t.boot, wasDown: t.wasDown, listing: l, row: row})
 	c.basis = first.basis
@@ -150,13 +153,13 @@ func (t *table) reconsider(nodeID string, remote []*health.Check, isPartial bool
 		}
 		before, row := c.row.Status, cmp.Or(rows[c.listedAs], rows[id])
 		if shared, ok := c.sharedID(); ok && row == nil {
-			// The check has moved to a qualified ID, but the catalog may still have it under its
-			// original ID.
+			// The check was renamed because another instance uses the same check ID. The catalog
+			// may still have the check under its original ID.
 			row = rows[shared]
 		}
 		switch {
 		case row != nil && row.ServiceID != c.row.ServiceID && t.services[row.ServiceID] != nil:
-			t.decide(c, lapsed, nil) // the catalog's row belongs to another instance
+			t.decide(c, lapsed, nil) // ignore the catalog's row, which belongs to another instance
 		case nodeFailed, row == nil && !isPartial:
 			t.decide(c, lapsed, row)
 		case row == nil:

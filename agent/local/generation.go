@@ -21,9 +21,9 @@ type SyncRecorder interface {
 // need one record for each [mvcc.Generation], which changes whenever they may have lost data.
 type syncRecord struct {
 	read mvcc.Meta
-	// created is the CreateIndex of the node in the catalog, or zero if the node is missing. If it
-	// changes, the sync must be recorded again, because the servers delete the record together with
-	// the node.
+	// created is the CreateIndex of this agent's node in the catalog, or zero if the node is
+	// missing. If it changes, the node was deleted and created again. The servers delete their
+	// record of the sync together with the node, so the sync must then be recorded again.
 	created     uint64
 	due, stored bool
 }
@@ -59,8 +59,8 @@ func (s *syncer) recordSync(ctx context.Context) error {
 	case err == nil:
 		s.cfg.Logger.Debug("recorded the sync of the node", "node", s.table.name)
 	case mvcc.CodeOf(err) == mvcc.Conflict && s.record.read.Generation.Cluster == 0:
-		// A new cluster was assigned its ID during the sync, so the record names an outdated
-		// generation. Nothing else notifies the syncer of this, so request another full sync.
+		// The cluster is new, and got its ID only during the sync, so the record names an outdated
+		// generation. Request another full sync, because nothing else would trigger one.
 		s.Replaced()
 	}
 	return nil

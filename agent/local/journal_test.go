@@ -17,7 +17,7 @@ import (
 func TestCrashWhileRegisteringAgain(t *testing.T) {
 	for _, test := range []struct {
 		name    string
-		journal bool // it was complete
+		journal bool // the journal was completely written
 		written int  // files of the edit that were in place
 		port    int
 	}{
@@ -57,7 +57,7 @@ func TestCrashWhileRegisteringAgain(t *testing.T) {
 				}
 			} else {
 				write(t, filepath.Join(folder, journalFile+".123"+temporary), `[{"Pa`)
-				write(t, filepath.Join(folder, journalFile+temporary), `[{"Pa`) // of an earlier version
+				write(t, filepath.Join(folder, journalFile+temporary), `[{"Pa`) // a temporary file as an earlier release named it
 			}
 			for _, f := range e.files[:test.written] {
 				if err := os.WriteFile(f.path, f.content, 0o600); err != nil {

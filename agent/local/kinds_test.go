@@ -75,7 +75,7 @@ func (w *world) gate(t *testing.T, handler http.Handler) (address string, follow
 	var server *http.Server
 	alone := "127.0.0.1:0"
 	if runtime.GOOS == "linux" {
-		alone = "127.0.0.77:0" // where nobody else takes the port while it is shut
+		alone = "127.0.0.77:0" // an address at which no other test takes the closed port
 	}
 	listener, err := net.Listen("tcp", alone)
 	if err != nil {

@@ -115,10 +115,10 @@ const (
 	// replaces it in a cluster with more than scaleFrom members.
 	pushRetry      = time.Second
 	pushRetryLarge = 5 * time.Second
-	// urgentRetry replaces pushRetry and pushRetryLarge while the agent announces itself as
-	// unsynced, because a failed node stays out of discovery until the write succeeds. A longer
-	// delay would waste capacity under a rate limit, which saves up only one second's worth of
-	// requests.
+	// urgentRetry is the delay before a failed catalog write is retried while the agent announces
+	// that its catalog entries are outdated. It is shorter than pushRetry, because a failed node
+	// stays out of discovery until the write succeeds. A longer delay would waste capacity under a
+	// rate limit, which saves up only one second's worth of requests.
 	urgentRetry = 500 * time.Millisecond
 	// writeGrace is how long a check failure may remain unwritten before the agent tests whether it
 	// is cut off from the cluster. The agent repeats that test every isolationInterval, which is

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// charge is the estimated memory use of one instance or check. It counts toward the totals of the
-// given token and service name.
+// charge is the estimated memory use of one instance or check. It is added to the totals of the ACL
+// token and of the service name that the entry was registered with.
 type charge struct {
 	token, service string // service is empty for a node-level check
 	// definition and output are the bytes for the entry's definition and for a check's output.
@@ -57,9 +57,9 @@ func (l *ledger) merge(other ledger) {
 	}
 }
 
-// succeededBy returns the charge for a new definition of the given size that replaces the entry
-// charged with c. If the new definition fits into c, including c's reserve, the charge does not
-// grow.
+// succeededBy returns the memory to account for when a definition of the given size replaces the
+// entry whose charge is c. If the new definition fits into c, including c's reserve, the charge
+// does not grow.
 func (c charge) succeededBy(token, service string, bytes int) charge {
 	next := charge{token, service, int64(bytes) + slackBytes, c.output}
 	if int64(bytes) <= c.definition {
@@ -91,8 +91,8 @@ func (p *plan) measure() ledger {
 	for _, id := range p.goneChecks {
 		growth.replace(p.table.checks[id].charge, charge{})
 	}
-	// Removed instances are not subtracted. Apart from a load, a plan that removes an instance adds
-	// no memory anyway.
+	// The memory of removed instances is not subtracted. That is harmless: a plan that removes an
+	// instance adds no memory, unless it loads the configuration, which is exempt from the limit.
 	return growth
 }
 
@@ -105,9 +105,9 @@ func (c *localCheck) definitionBytes() int {
 	return bytes
 }
 
-// isExempt reports whether the plan is exempt from the memory limit. A load is exempt, because it
-// must not lose a registration. Enabling maintenance mode is exempt, because it must always be
-// possible to take an instance out of discovery.
+// isExempt reports whether the planned change is exempt from the memory limit. Loading the
+// configuration is exempt, because it must not lose a registration. Enabling maintenance mode is
+// exempt, because it must always be possible to take an instance out of discovery.
 func (p *plan) isExempt() bool {
 	for _, c := range p.checks {
 		if c.row.Type == check.Maintenance && len(c.row.Notes) <= freeReasonBytes {

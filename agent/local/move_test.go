@@ -44,13 +44,14 @@ func TestMove(t *testing.T) {
 		cat.lose()
 		home.Store("b")
 		r.Moved()
-		r.ServersUp() // which does not put it off
+		r.ServersUp() // must not postpone the sync
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
 		expect(t, "in a new cluster", cat.wrote(), "+node +web-1,a=critical +web-2")
 		expect(t, "said", log.take(), "")
 
-		// Its servers are gone, and others answer before anybody knows whose they are.
+		// The agent's servers are gone, and new servers respond before the agent knows their
+		// cluster ID. The agent must not write to them yet.
 		cat.lose()
 		home.Store("")
 		if err := r.UpdateTTL(t.Context(), asker, "a", health.Passing, "fine"); err != nil {
@@ -72,7 +73,8 @@ func TestMove(t *testing.T) {
 		synctest.Wait()
 		expect(t, "once it is told", cat.wrote()+log.take(), "")
 
-		// The new cluster has no leader yet.
+		// The agent moves to a cluster that has no leader yet. It must sync soon after there is
+		// one.
 		cat.lose()
 		cat.setDown(&mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"})
 		home.Store("d")
@@ -195,7 +197,8 @@ func TestReplaced(t *testing.T) {
 			synctest.Wait()
 			expect(t, "when it was replaced", cat.wrote(), "+node +web-1,a=critical")
 		}
-		// At once after a comparison it waits, and several times are one.
+		// Right after a full sync, Replaced must wait for ReplacedInterval, and several calls must
+		// cause only one sync.
 		cat.lose()
 		for range 10 {
 			r.Replaced()

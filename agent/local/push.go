@@ -89,8 +89,8 @@ func (w *writer) writeNode(ctx context.Context) error {
 		t.mu.Unlock()
 		return nil
 	}
-	// Stop all writes. If the servers have rejected this node, its services would be attached to
-	// another node with the same name.
+	// Stop all writes, because the node could not be registered. If the servers have rejected this
+	// node, its services would be attached to another node with the same name.
 	if err != nil {
 		return fmt.Errorf("cannot register node %q: %w", node.Name, err)
 	}
@@ -106,13 +106,15 @@ func (w *writer) writeServices(ctx context.Context) error {
 	case rejected != nil:
 		return w.withholdAll(ctx, rejected)
 	case pending:
-		// A critical node-level check has not been written yet. The next push writes it before any
-		// instance.
+		// A critical node-level check has not been written to the catalog yet, and the instances
+		// would look healthy without it. Leave them to the next round of writes, which begins with
+		// that check.
 		return nil
 	}
 	w.table.releaseWithheld()
-	// Collect the instances before vacateIDs runs. An instance that is registered in between could
-	// otherwise be written with a check ID that has not been vacated.
+	// Collect the instances to write before vacateIDs frees the check IDs that move between
+	// instances. An instance that is registered in between could otherwise be written with a check
+	// ID that the catalog still has under another instance.
 	due := w.table.dueServices()
 	if err := w.vacateIDs(ctx); err != nil {
 		return err
@@ -164,9 +166,10 @@ func (w *writer) writeChecks(ctx context.Context, selects func(*localCheck) bool
 	return nil
 }
 
-// writeUnthrottled writes a batch of checks, leaving out those whose service has exceeded a rate
-// limit. The servers count a batch against the service of its first check. If that service is rate
-// limited, the batch is therefore sent again without that service's checks.
+// writeUnthrottled writes a batch of checks to the catalog, except for those whose service has
+// exceeded a rate limit. The servers count the whole batch against the service of its first check.
+// If they reject the batch for that service's limit, it is sent again without that service's
+// checks.
 func (w *writer) writeUnthrottled(ctx context.Context, o mvcc.WriteOptions, batch []*health.Check) error {
 	throttled := func(c *health.Check) bool { return w.throttle.services[c.ServiceName] }
 	for {
@@ -309,13 +312,14 @@ func (w *writer) removeChecks(ctx context.Context, due map[string]removal) error
 	services := w.copyGone(w.table.goneServices)
 	for id, removal := range checks {
 		if _, ok := services[removal.with]; ok || (w.throttle.last != nil && w.table.isUnsynced(removal.instance)) {
-			// A later push removes or replaces the check's instance. Removing the check now would
-			// make the instance look healthy until then.
+			// The check's instance is about to be removed or replaced in the catalog. Removing the
+			// check now would make the instance look healthy until then.
 			continue
 		}
 		if w.table.hasUnsyncedFailure(removal.instance) {
-			// Another check of the instance has failed during this push, and may be the replacement
-			// of this check. That failure must be written first.
+			// Another check of the instance has just failed, and may be the replacement of this
+			// check. Write that failure before removing this check, or the instance could look
+			// healthy in between.
 			continue
 		}
 		err := w.throttle.try(removal.service, func() error {
@@ -358,8 +362,8 @@ func (w *writer) register(ctx context.Context, o mvcc.WriteOptions, c *health.Re
 	return w.catalog.Register(ctx, o, c)
 }
 
-// deregister removes an entry from the catalog, and reports whether it succeeded. It uses the agent
-// token and, if that is denied, the token that the entry was registered with.
+// deregister removes an instance or check from the catalog, and reports whether it succeeded. It
+// uses the agent token and, if that is denied, the token that the entry was registered with.
 //
 // If the catalog rejects the removal permanently, deregister logs that and returns false without an
 // error. The removal is then abandoned until the next full sync finds the entry again.
@@ -382,8 +386,8 @@ func (w *writer) handleRemoval(c *catalog.Deregister, err error) (done bool, _ e
 	case err == nil:
 		return true, nil
 	case !refused(err) || mvcc.CodeOf(err) == mvcc.DiskFull:
-		// Return an error, so that the removal stays pending. That includes a full disk on the
-		// servers.
+		// The failure is temporary, such as a full disk on the servers. Return the error, so that
+		// the removal stays pending.
 		return false, err
 	case c.ServiceID != "":
 		w.reportRejection(err, "service", deregistering, c.ServiceID)

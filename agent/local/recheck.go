@@ -18,8 +18,9 @@ func (r *Registry) Recheck(serviceID string, since time.Time) map[string]check.F
 	findings := make(map[string]check.Finding, len(ids))
 	for i, id := range ids {
 		found := r.recheck(id, since, min(time.Duration(i)*startStagger, maxFirstDelay), map[string]bool{})
-		// The instance is not synced yet, so the catalog may still have the address of its previous
-		// process. A success at the new address does not show that clients can reach it.
+		// The instance's latest registration is not in the catalog yet, so the catalog may still
+		// have the address of its previous process. A success at the new address therefore does not
+		// show that clients can reach the instance.
 		if (found == check.Passed || found == check.Warned) && unsynced[id] {
 			found = check.Pending
 		}

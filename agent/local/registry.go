@@ -33,7 +33,8 @@ type Config struct {
 	// persisted.
 	DataDir string
 	// Started is when the agent's process started, which can be long before the registry is
-	// created. It marks the end of the agent's downtime. Zero means now.
+	// created. It marks the end of the agent's downtime. Zero means now. The time that a server
+	// needs to load a large state therefore does not count as downtime.
 	Started time.Time
 	// BootID, if it is set, replaces the ID of the host's current boot, for tests.
 	BootID string
@@ -167,7 +168,8 @@ func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 // runner, and saves the new status.
 func (r *Registry) reviewStatuses(nodeID string, remote []*health.Check, isPartial bool) {
 	ids := r.table.reconsider(nodeID, remote, isPartial)
-	// Avoid taking r.change, because its holder may be waiting for the disk.
+	// Return early if there is nothing to do, without taking r.change. The holder of that lock may
+	// be waiting for the disk.
 	if len(ids) == 0 {
 		return
 	}
@@ -195,8 +197,8 @@ func (r *Registry) commit(ctx context.Context, by mvcc.Origin, prepare func(*pla
 	return q.err
 }
 
-// newPlan returns an empty plan for a change that the client by has requested. The caller must hold
-// r.change until the plan is applied.
+// newPlan returns an empty plan for a change of the registrations. by identifies the client that
+// has requested the change. The caller must hold r.change until the plan is applied.
 func (r *Registry) newPlan(by mvcc.Origin) *plan {
 	return &plan{cfg: &r.cfg, table: r.table, store: r.store, by: by, services: map[string]*service{}, checks: map[string]*localCheck{}}
 }

@@ -50,7 +50,7 @@ func withResults(t *testing.T, list string, inFile bool) (*host, *Registry) {
 		add(t, r, listOf(list))
 	}
 	for _, c := range r.Checks() {
-		_ = r.UpdateTTL(t.Context(), asker, c.ID, health.Passing, "") // it rejects the other kinds
+		_ = r.UpdateTTL(t.Context(), asker, c.ID, health.Passing, "") // UpdateTTL rejects checks that are not TTL checks
 	}
 	settle(10 * time.Minute)
 	h.hanging.Store(true)

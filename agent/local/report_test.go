@@ -91,7 +91,7 @@ func TestReports(t *testing.T) {
 			time.Sleep(2 * FullSyncInterval)
 			expect(t, c.about, cat.wrote(), c.wrote)
 			got := log.take()
-			if c.about == "a service taken away" { // its check went too
+			if c.about == "a service taken away" { // the service's check was removed too
 				got, _, _ = strings.Cut(got, `msg="Others removed an entry of this agent from the catalog, it is written anew" check=a`)
 			}
 			expect(t, c.about+", reported", got, c.log)
@@ -270,7 +270,7 @@ func TestOutputCostsNoWrites(t *testing.T) {
 		for i := range runs {
 			time.Sleep(interval / 2 / (runs + 1))
 			update(t, r, "a", "passing", fmt.Sprint("run ", i))
-			if i%100 == 0 { // nor does a client that registers again and again
+			if i%100 == 0 { // repeated registrations must not cause writes either
 				add(t, r, web("web-1", ttl("a")))
 			}
 		}
@@ -287,7 +287,7 @@ func TestStateIsWrittenWithoutLocks(t *testing.T) {
 	r := open(t, Config{DataDir: t.TempDir()})
 	add(t, r, web("web-1", ttl("a"), ttl("b")))
 	lock := r.store.stateLock("a")
-	lock.Lock() // as one does who waits for the disk
+	lock.Lock() // simulates a caller that waits for the disk
 	done := make(chan error, 1)
 	go func() { done <- r.UpdateTTL(t.Context(), asker, "a", "passing", "one") }()
 	for deadline := time.Now().Add(20 * time.Second); said(r, "a") != "passing: one"; time.Sleep(time.Millisecond) {

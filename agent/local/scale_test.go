@@ -47,7 +47,8 @@ func TestWriteExaminesOnlyChangedInstances(t *testing.T) {
 		}
 		expectTouched("after the registrations")
 
-		// Only a scan of all entries can find one that is unsynced without being touched.
+		// Mark entries as unsynced without adding them to table.touched. Only a scan of all entries
+		// could find them, so the next write must not include them.
 		r.table.mu.Lock()
 		r.table.services["web-2"].markUnsynced()
 		r.table.services["web-2"].refused = true

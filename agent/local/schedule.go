@@ -63,7 +63,9 @@ func (s *schedule) retryDenied(n int) {
 	}
 }
 
-// retry schedules the retries after a sync has failed with err.
+// retry schedules the retries after a sync has failed with err. A write that failed for lack of a
+// leader, or because of a rate limit, is retried within two seconds, or within ten seconds in a
+// cluster of more than scaleFrom agents.
 //
 // urgent is set while the agent tells the cluster that its catalog entries are outdated; see
 // [announcer]. If the leader has marked the agent's node as failed, the node then stays out of
@@ -88,8 +90,8 @@ func (s *schedule) retry(err error, urgent bool) {
 		}
 		s.full.in(pause + s.spread(pause))
 	}
-	// Poll for the cluster ID. If the ID turns out to be the same as before, Moved is not called,
-	// so nothing else would trigger a sync.
+	// The sync had to wait for the cluster ID, so retry it on a timer. If the ID turns out to be
+	// the same as before, Moved is not called, and nothing else would trigger a sync.
 	if errors.Is(err, errClusterUnknown) {
 		s.full.within(pushRetry + s.spread(pushRetry))
 	}

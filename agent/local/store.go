@@ -41,9 +41,9 @@ type store struct {
 	undo []file
 	// staleJournal is set if the journal of an earlier edit may still be on disk.
 	staleJournal bool
-	// durable is set while the definition files are known to be synced to disk. It is false after a
-	// purge, which does not sync its removals. It is also false after a start, because the previous
-	// process may have crashed in the middle of an edit.
+	// durable is set while the definition files are known to be synced to disk. It is false after
+	// [store.purge] has removed a file, because purge does not sync the directory. It is also false
+	// after a start, because the previous process may have crashed in the middle of an edit.
 	durable bool
 	// states serializes writes to check state files. Each lock covers a subset of the checks.
 	states [stateLocks]sync.Mutex

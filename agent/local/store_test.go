@@ -181,7 +181,7 @@ func TestDamagedFiles(t *testing.T) {
 		damage func(t *testing.T, r *Registry)
 		ids    string
 		states string
-		log    string // a part of it
+		log    string // a part of the expected log
 	}{
 		{"cut short", func(t *testing.T, r *Registry) { cut(t, r.store.path(servicesFolder, "web-1"), 10) }, "web-2", "b=critical", damaged},
 		{"empty", func(t *testing.T, r *Registry) { cut(t, r.store.path(servicesFolder, "web-1"), 0) }, "web-2", "b=critical", damaged},
@@ -309,7 +309,7 @@ func TestFailedWrite(t *testing.T) {
 	r := open(t, Config{DataDir: folder})
 	add(t, r, web("web-1", ttl("a")))
 	before := listFiles(t, folder)
-	// A folder stands where the file of check b should be.
+	// Put a directory in place of the file of check b, so that writing the file fails.
 	if err := os.MkdirAll(filepath.Join(r.store.path(checksFolder, "b"), "x"), 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -174,9 +174,10 @@ func (s *syncer) loop(ctx context.Context) {
 		case <-next.full.C:
 			s.sync(ctx, next, true)
 		case <-s.table.due:
-			// Run a full sync instead of a push in two cases. Before the first full sync, the
-			// catalog may have overridden tags that a push would overwrite. After a change of
-			// cluster, the table's sync state describes another catalog.
+			// Normally, write only the pending changes. Run a full sync instead in two cases.
+			// Before the first full sync, the catalog may have tags from other writers
+			// (EnableTagOverride), which a blind write would overwrite. After a change of cluster,
+			// the table's sync state describes another catalog.
 			s.sync(ctx, next, !next.hasFullSync || s.clusterChanged())
 		}
 	}
@@ -237,8 +238,8 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	detail, read, err := s.writer.catalog.NodeServices(limited, options, &catalog.NodeServices{Node: name})
 	if denied(err) && s.adoptCluster() == nil {
 		s.review("", nil, true)
-		// The agent token may not read the catalog. Write anyway, because the registrations may
-		// have valid tokens of their own.
+		// The agent token is not allowed to read the catalog. Write the registrations anyway,
+		// because they may have valid tokens of their own.
 		written := s.push(ctx)
 		s.announcer.afterFullSync(written)
 		err = errors.Join(err, written)
@@ -264,7 +265,8 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	s.reported = c.found.now
 	s.record.begin(detail, read)
 	err = s.push(ctx)
-	// Clear the request for a full sync. This was one, so another would not resolve the rejections.
+	// Ignore a request for another full sync that the writes above have made. Those writes were
+	// part of a full sync, so a second one would not resolve their rejections.
 	s.writer.takeNeedsFullSync()
 	s.announcer.afterFullSync(err)
 	return err

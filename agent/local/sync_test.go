@@ -179,7 +179,7 @@ func TestSyncRetries(t *testing.T) {
 func TestStartBacksOff(t *testing.T) {
 	for _, c := range []struct {
 		err  error
-		most int // comparisons in five minutes
+		most int // maximum number of full syncs in five minutes
 	}{{errors.New("connection refused"), 24}, {&mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}, 301}} {
 		synctest.Test(t, func(t *testing.T) {
 			cat := newFakeCatalog()
@@ -466,7 +466,7 @@ func TestSweep(t *testing.T) {
 	for _, c := range []struct {
 		about string
 		after time.Duration
-		gone  time.Duration // zero is never
+		gone  time.Duration // when the instance is removed; zero means never
 	}{
 		{"never", 0, 0},
 		{"after two minutes", 2 * time.Minute, 2 * time.Minute},

@@ -68,10 +68,9 @@ func (t *table) chooseTags(s, old *service, isLoad bool) {
 	*own = append([]string{}, s.declared...)
 	switch {
 	case old == nil && last == nil && isLoad:
-		// There is no record, as after an upgrade, so it is unknown whether these tags or the
-		// catalog's are newer.
-		// Save a record now, because the agent may stop before it learns that its first write has
-		// succeeded.
+		// The agent has no record of who set the instance's tags last, as after an upgrade, so it
+		// cannot tell whether these tags or the catalog's are newer. Save a record now, because the
+		// agent may stop before it learns that its first write has succeeded.
 		t.unsavedTags[s.row.ID] = new(*s.tags)
 	case !repeats, old != nil && old.source != fromClient && s.source == fromClient:
 		s.tags.Due = true
@@ -90,11 +89,13 @@ func (t *table) mergeTags(s *service, there *catalog.Service) {
 		return
 	case known.Due:
 	case known.Catalog == nil && !there.EnableTagOverride:
-		// The catalog's row lacks EnableTagOverride, so it is older than the local definition.
+		// The local definition has EnableTagOverride and the catalog's row does not, so the row is
+		// the older of the two. Write the local tags to the catalog.
 		known.Due = true
 	case known.Catalog != nil && known.Epoch != t.epoch && there.ModifyIndex <= t.epoch.Began:
-		// The row has not changed since a restore or recovery, so its tags may be outdated. Use the
-		// tags that the agent saw before.
+		// The catalog's row has not changed since a snapshot restore or a quorum recovery, so its
+		// tags may be outdated. Restore the tags that the agent saw in the catalog before that
+		// event.
 		s.setTags(known.Catalog)
 		known.Due = true
 	default:
@@ -149,8 +150,8 @@ func (w *writer) refreshTags(ctx context.Context) error {
 			return fmt.Errorf("cannot read the tags of service %q: %w", id, err)
 		}
 		if err != nil || detail == nil {
-			// Continue without the tags. Even if the agent token cannot read the instances, their
-			// own tokens may be able to write them.
+			// Continue without the catalog's tags. Even if the agent token may not read the
+			// instances, their own tokens may be allowed to write them.
 			return nil
 		}
 		t.mu.Lock()
@@ -196,7 +197,8 @@ func (t *table) hasUnsavedTags() bool {
 // saveTags writes the changed tag records to disk. A failure is only logged. Its consequence is
 // that the next start may mistake an old change of tags for a new one, and write it again.
 func (s *store) saveTags(t *table) {
-	// Avoid taking s.tags, because its holder may be waiting for the disk.
+	// Return early if there is nothing to save, without taking s.tags. The holder of that lock may
+	// be waiting for the disk.
 	if !t.hasUnsavedTags() {
 		return
 	}

@@ -13,7 +13,9 @@ import (
 )
 
 func TestLaterChangeOfTagsWins(t *testing.T) {
-	// A step is an action and perhaps a tag. "other" writes to the catalog, and "plain" is a file without the override.
+	// Each key is a list of steps, and each step is an action with an optional tag. The action
+	// "other" changes the tags in the catalog, and "plain" is a configuration file without
+	// EnableTagOverride.
 	for steps, want := range map[string]string{
 		"start register=a other=x sync":                                     "x",
 		"start register=a other=x sync register=a":                          "x",
@@ -50,7 +52,8 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 		"plain=a start stop file=b start":                                   "b",
 		"file=a start plain=b reload stop file=a start":                     "a",
 
-		// A known wrong answer of docs/reference/limits.md, and its remedy.
+		// The first case is a known wrong result, which docs/reference/limits.md describes. The
+		// second is its remedy.
 		"file=a start stop wipe file=b start":                   "a",
 		"file=a start stop wipe file=b start deregister reload": "b",
 	} {

@@ -108,8 +108,8 @@ func (w *writer) writeInstances(writes []instanceWrite, maxRejected int) (failur
 				}
 				t.services[write.service], t.last = true, err
 			case failure == nil, mvcc.CodeOf(err) == mvcc.Timeout:
-				// A timeout replaces any other error, because the syncer must learn that a write
-				// has an unknown outcome.
+				// Report a timeout in preference to any other error, because the caller must learn
+				// that a write has an unknown outcome.
 				failure = err
 			}
 		}

@@ -22,7 +22,9 @@ func (noTokens) Agent() string   { return "" }
 func (noTokens) Files() string   { return "" }
 func (noTokens) Default() string { return "" }
 
-// serviceToken returns the token used to write an instance to the catalog.
+// serviceToken returns the token used to write an instance to the catalog. That is the token that
+// the instance was registered with. Without one, a registration from a client uses the default
+// token, and any other uses the token for configuration files.
 func (t *table) serviceToken(s *service) string { return t.tokenOf(s.token, s.source) }
 
 // checkToken returns the token used to write a check to the catalog. A node maintenance check

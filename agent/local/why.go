@@ -102,7 +102,8 @@ const (
 	labelsOrigin = "docker_services"
 )
 
-// sweptBy returns the origin for the removal of an instance that was critical for too long.
+// sweptBy returns the origin that the history of changes records when an instance is removed by
+// DeregisterCriticalServiceAfter.
 func (t *table) sweptBy(id string) mvcc.Origin {
 	t.mu.Lock()
 	defer t.mu.Unlock()

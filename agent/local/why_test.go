@@ -135,7 +135,7 @@ func wroteOrigins(t *testing.T, origins <-chan string) func(about, want string) 
 		for len(origins) > 0 {
 			got = append(got, <-origins)
 		}
-		// What could not be written is tried again.
+		// Ignore repeated origins, because a write that has failed is tried again.
 		expect(t, about, strings.Join(slices.Compact(got), ", "), want)
 	}
 }
@@ -165,7 +165,8 @@ func TestWritesNameWhoAskedForThem(t *testing.T) {
 		register("b:1", 81)
 		wrote("registered anew", "+web-1 b:1 PUT /v1/x")
 
-		// What somebody else removed, this agent writes again by itself.
+		// If another writer removes the instance, the agent's own anti-entropy sync is recorded as
+		// the origin of the write that restores it.
 		cat.mu.Lock()
 		delete(cat.services, "web-1")
 		cat.mu.Unlock()
@@ -360,7 +361,8 @@ func TestWritesOfChecksNameWhoAskedForThem(t *testing.T) {
 		do(r.RemoveCheck(t.Context(), as("d:3", "PUT /uncheck"), "disk"))
 		wrote("it goes", "-disk d:3 PUT /uncheck")
 
-		// Two callers while nobody can be reached: each write names its own.
+		// Two clients make changes while no server is reachable. Each later write must name the
+		// client that requested it.
 		cat.setDown(&mvcc.Error{Code: mvcc.NoLeader, Text: "down"})
 		do(r.UpdateTTL(t.Context(), as("e:1", "PUT /pass"), "up", health.Passing, "well"))
 		do(r.SetServiceMaintenance(t.Context(), as("e:2", "PUT /maintenance"), "web-1", true, ""))

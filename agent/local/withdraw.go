@@ -18,7 +18,8 @@ func (e *NodeCheckError) Error() string {
 	return fmt.Sprintf("the servers rejected the node's critical check %q", e.ID)
 }
 
-// withheld reports whether a [NodeCheckError] keeps the instance out of the catalog.
+// withheld reports whether the agent keeps the instance out of the catalog because the servers have
+// rejected a critical node-level check; see [NodeCheckError].
 func (s *service) withheld() bool {
 	_, ok := s.rejection.(*NodeCheckError)
 	return ok
@@ -61,8 +62,10 @@ func (t *table) isListedElsewhere(row *catalog.Service) bool {
 	return s != nil && s.published != nil && hasMoved(s.published, row)
 }
 
-// hasMoved reports whether clients that still get old would be misled. An added named port is no
-// move, so an instance stays in the catalog while its new ports wait for an upgrade of the servers.
+// hasMoved reports whether an instance's row next differs from old in a way that makes old unusable
+// for clients: the service name, the address or the port has changed, or a named port has changed
+// or is gone. Adding a named port does not count, so an instance stays in the catalog while its new
+// ports wait for an upgrade of the servers.
 func hasMoved(old, next *catalog.Service) bool {
 	isGone := func(p catalog.NamedPort) bool { return next.PortNamed(p.Name) != p.Port }
 	return !catalog.SameName(old.Name, next.Name) || old.Address != next.Address || old.Port != next.Port || slices.ContainsFunc(old.Ports, isGone)
@@ -106,8 +109,8 @@ func (w *writer) withholdAll(ctx context.Context, reason *NodeCheckError) error 
 	return nil
 }
 
-// releaseWithheld marks the withheld instances as unsynced, so that the push registers them again
-// with their checks.
+// releaseWithheld marks as unsynced the instances that were kept out of the catalog because of a
+// rejected node-level check. The syncer then registers them again with their checks.
 func (t *table) releaseWithheld() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

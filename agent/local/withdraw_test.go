@@ -97,8 +97,8 @@ func TestRejectedNodeCheckWithholdsInstances(t *testing.T) {
 	})
 }
 
-// A rejected registration must not leave a wrong named port in the catalog. An added port misleads
-// nobody.
+// A rejected registration must not leave a wrong named port in the catalog. An added port is
+// harmless, because the catalog's other ports are still right.
 func TestNamedPortsThatHaveMoved(t *testing.T) {
 	http, grpc := catalog.NamedPort{Name: "http", Port: 80, Default: true}, catalog.NamedPort{Name: "grpc", Port: 90}
 	for name, c := range map[string]struct {
