@@ -26,7 +26,8 @@ func (a answer) hidesAllServices() bool {
 	return ok && len(services) == 0 && a.meta.Filtered
 }
 
-// isWorthKeeping reports whether the result could be served in an outage.
+// isWorthKeeping reports whether the result is useful during an outage of the servers. An empty
+// result normally is not, because it may be empty only as a result of lost data.
 func (a answer) isWorthKeeping() bool { return !IsEmpty(a.value) || a.hidesAllServices() }
 
 // entryKey identifies a cache entry by its query, datacenter and token. The datacenter is empty for
@@ -60,9 +61,9 @@ type entry struct {
 	size      int64
 	confirmed time.Time // when a server last returned this result
 	hold      *hold     // instances that the servers may have lost, or nil
-	// settleUntil is set whenever [table.reviseHold] runs, which may stop adding a lost instance to
-	// the result. Until that time, the cache distrusts responses with a lower index than the
-	// entry's, because they may still lack that instance.
+	// settleUntil is the end of a short period after [table.reviseHold] has run, which may have
+	// stopped adding a lost instance to the result. During that period, the cache rejects responses
+	// with a lower index than the entry's, because a lagging server may still lack that instance.
 	settleUntil time.Time
 
 	phase phase

@@ -27,7 +27,14 @@ func (t *table) resize(e *entry, size int) {
 //     DNS, all idle tokens together, and the token with the largest usage.
 //   - The least recently used entry outside DNS.
 //
-// It returns nil if the cache is over its limit only because of entries that have no result yet.
+// DNS has its own share, because a share per token would not protect it: HTTP clients often use the
+// same token as DNS, and can also fill the cache through other tokens. The share of idle tokens
+// preserves the results of jobs that run rarely. The largest token must exceed a threshold, because
+// the cache may be full of results of finished jobs, each with its own token. A long-running client
+// with a few results would then have the largest usage, and would lose results that it still needs.
+//
+// victim returns nil if the cache is over its limit only because of entries that have no result
+// yet.
 func (t *table) victim() *entry {
 	entries, bytes := t.capacity()
 	limit, weigh := int64(entries), func(*entry) int64 { return 1 }

@@ -14,7 +14,7 @@ func TestVictim(t *testing.T) {
 		tokens, results int
 		unused          time.Duration
 	}
-	for name, c := range map[string][]callers{ // the first give way
+	for name, c := range map[string][]callers{ // the first group's entries must be evicted
 		"recent jobs, to a balancer":         {{49, 1, time.Minute}, {1, 16, 0}},
 		"finished jobs, to a large balancer": {{5, 1, time.Hour}, {1, 60, 0}},
 		"a flood, to tokens in use":          {{1, 17, 0}, {6, 8, time.Minute}},

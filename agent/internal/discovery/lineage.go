@@ -7,16 +7,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// origin identifies a version of the servers' state by its generation and index. The cache
-// remembers the origin at which it got a result, or at which the servers accepted a token.
+// origin identifies the version of the servers' state from which some cached data came. It consists
+// of a Raft index and the generation, which changes when the servers are replaced or recovered. The
+// cache stores an origin for each result, and for each token that the servers have accepted.
 type origin struct {
 	generation mvcc.Generation
 	// index is the index of the result. If inexact is set, the result may also depend on writes
 	// after that index.
 	index   uint64
 	inexact bool
-	// alive is a time at which the generation certainly still had a leader, or zero. Another
-	// cluster that already existed at that time cannot be this cluster's replacement. The field is
+	// alive is a time at which the servers of this origin certainly still had a leader, or zero.
+	// Another cluster that already existed at that time cannot be their replacement. The field is
 	// set only in table.state, and not for each entry, because a move to such a cluster removes all
 	// entries at once.
 	alive time.Time
@@ -27,18 +28,18 @@ type origin struct {
 type relation int
 
 const (
-	// descends means that the state contains the origin's writes. Anything missing was removed or
-	// revoked.
+	// descends means that the servers still have all writes up to the origin. An instance that is
+	// missing was therefore deregistered, and a token that is denied was revoked.
 	descends relation = iota
 	// unrelated means that the current state belongs to a different cluster, which was already
 	// running while the cluster of the origin was still alive. A missing instance or token was not
 	// removed or lost: it never existed in this different cluster.
 	unrelated
-	// restored means that an older snapshot was restored into the running cluster. An operator may
-	// have removed the missing thing on purpose.
+	// restored means that a snapshot from before the origin was restored into the running cluster.
+	// If a token is now missing, the operator may have removed it on purpose.
 	restored
-	// lost means that the servers were replaced or recovered, and may have lost the missing thing
-	// by accident.
+	// lost means that the servers were replaced or recovered. An instance or token that is now
+	// missing may have been lost by accident.
 	lost
 )
 
@@ -61,8 +62,8 @@ func relate(state mvcc.Meta, o origin) relation {
 	return lost
 }
 
-// origin returns the origin of the entry's result from the servers. Held instances have their own
-// origins.
+// origin returns the version of the servers' state from which the entry's result came. The lost
+// instances that the cache adds to that result each have their own origin.
 func (e *entry) origin() origin {
 	return origin{generation: e.meta.Generation, index: e.meta.Index}
 }
@@ -79,8 +80,9 @@ func (e *entry) tokenOrigin() origin {
 	return o
 }
 
-// epochOf returns an inexact origin that covers the whole state from which a response came,
-// starting at that state's last restore or recovery.
+// epochOf returns an [origin] that stands for everything that the responding servers have written
+// since their last restore or recovery. It is marked as inexact, because it names no particular
+// write.
 func epochOf(meta mvcc.Meta) origin {
 	return origin{generation: meta.Generation, index: meta.Lineage.Began, inexact: true}
 }
@@ -112,7 +114,7 @@ func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
 		return
 	}
 	switch r := relate(meta, t.state); {
-	case t.state.generation.Cluster == 0, t.maxAge == 0: // a cluster without an ID had no data yet
+	case t.state.generation.Cluster == 0, t.maxAge == 0: // a cluster without an ID had no data to lose yet
 	case r == restored:
 		t.restoredAt = time.Now()
 		t.file.saveSoon()
@@ -136,7 +138,9 @@ func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
 	t.state.advance(next)
 }
 
-// knownState is what the cache knows, at one moment, about the servers' state and about one token.
+// knownState records what the cache knows at one moment about the servers' state and about one
+// token. [outcome.isOutdated] compares two such records to detect a response that was overtaken by
+// newer ones.
 type knownState struct {
 	generation mvcc.Generation
 	accepted   origin
@@ -174,7 +178,8 @@ func (r outcome) isOutdated(sent, now knownState) bool {
 	return repaired && mvcc.CodeOf(r.err) == mvcc.Denied
 }
 
-// syncTime returns how long all agents need to sync with servers that have lost data.
+// syncTime returns how long all agents need to sync with servers that have lost data. That is 15
+// seconds, plus 30 seconds for every 2,000 agents, up to two minutes.
 func (t *table) syncTime() time.Duration {
 	return min(2*t.scaled(minSyncTime)-minSyncTime, settleTime)
 }

@@ -17,7 +17,8 @@ func TestRelate(t *testing.T) {
 	from := func(cluster, first, last uint64) mvcc.Lineage {
 		return mvcc.Lineage{Began: 1000, Cluster: cluster, First: first, Last: last, Age: time.Hour}
 	}
-	// The result has index 100 in cluster 1, which had a leader a minute ago.
+	// In each case, the cached result has index 100 and comes from cluster 1, which had a leader a
+	// minute ago.
 	for _, c := range []struct {
 		about      string
 		generation mvcc.Generation

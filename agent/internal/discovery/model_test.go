@@ -31,7 +31,8 @@ type serverState struct {
 	// index is that of the last write, and began that of the last restore or recovery.
 	index, began       uint64
 	webIndex, aclIndex uint64
-	// web has the nodes with an instance, and whether that passes. confirmed has those that have a verdict.
+	// web maps each node with an instance of the service to whether that instance is passing.
+	// confirmed holds the nodes for which the servers can confirm the instance's real state.
 	web, confirmed map[string]bool
 	token          access
 }
@@ -121,8 +122,9 @@ type modelServers struct {
 	// latency applies to all responses of a kind, and delay to the next one. delayedUntil is when the last delay ends.
 	latency, delay [queryKinds]time.Duration
 	delayedUntil   time.Time
-	// followed is the state behind the cache's last own read of the service. Like a subscription, the next one
-	// reports any change of permissions or generation since.
+	// followed is the state from which the cache's last refresh of the service was answered. As
+	// with a real subscription, the next refresh returns at once if the permissions or the
+	// generation have changed since.
 	followed serverState
 }
 

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The agent turns to a server that has not applied the restore, and so still has the token.
+// After a snapshot restore has removed a token, the agent turns to a server that has not applied
+// the restore, and so still has the token. That server must not make the token valid again.
 func TestLaggingServerRevivesNoUndoneToken(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		withCache(t, func(f *cacheFixture) {
@@ -36,7 +37,8 @@ func TestRestoreDuringAnElectionKeepsResults(t *testing.T) {
 	})
 }
 
-// Hosts without a real-time clock start with an early date.
+// A host without a real-time clock starts with a date in the past. The agent must still recognize
+// new servers as a replacement of its cluster, and not as another cluster.
 func TestEarlyClockDoesNotMakeNewServersAnotherCluster(t *testing.T) {
 	withCache(t, func(f *cacheFixture) {
 		f.want("a b")

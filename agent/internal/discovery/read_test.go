@@ -118,7 +118,8 @@ func TestReadsThatNeedAServer(t *testing.T) {
 
 func TestResponsesOfCallers(t *testing.T) {
 	failing := func(err error) oneServer { return oneServer{outcome: outcome{err: err}} }
-	// age returns that of the result after a minute and a response.
+	// age returns the age of the cached result after a minute has passed and a server has sent a
+	// response, whose metadata change modifies.
 	age := func(f *cacheFixture, change func(*mvcc.Meta)) time.Duration {
 		f.want("a b")
 		time.Sleep(time.Minute)

@@ -37,7 +37,7 @@ func TestRequestsOfAnEntry(t *testing.T) {
 		"so is one that the token may have lost": func(f *cacheFixture) {
 			f.respond = func(_ mvcc.ReadOptions, q any, r *outcome) {
 				if _, ok := q.(*prepared.Execute); ok {
-					r.meta.Index = 1000 // only the permissions wake up
+					r.meta.Index = 1000 // wakes only the blocking query for the permissions
 				}
 			}
 			f.wantResult("a b")(f.read(staleRead, volatile))

@@ -161,8 +161,9 @@ func (t *table) expired(e *entry) bool {
 	case e.isNeededGrants() && t.maxAge > 0:
 		return false
 	case e.key.hashed && e == e.owner.grants && t.metLeader:
-		// The cache has only the hash of this token, so it cannot watch the permissions, and would
-		// not learn of a revocation.
+		// These permissions were loaded from the cache file, which has only the hash of the token.
+		// The cache therefore cannot watch them, and would not learn of a revocation. Drop them
+		// once the agent has run for followFor.
 		return time.Since(t.began) > followFor
 	case e.value != nil && !e.served().isWorthKeeping():
 		return unused > emptyIdleTimeout

@@ -136,7 +136,8 @@ func TestEviction(t *testing.T) {
 			synctest.Wait()
 		}
 	}
-	// want checks which of the first names of a crawl survive an outage.
+	// want simulates an outage, and checks which of the names that crawl has read are still cached.
+	// kept has a "+" or "-" for each name.
 	want := func(f *cacheFixture, token, prefix, kept string) {
 		f.t.Helper()
 		f.fail(errDown)

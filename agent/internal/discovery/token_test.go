@@ -16,7 +16,9 @@ func isGrants(q any) bool {
 }
 
 func TestPermissions(t *testing.T) {
-	// notThePermissions checks that the denial of a read of permissions leaves the token's results.
+	// notThePermissions returns a scenario in which the servers deny the query q, which reads
+	// permissions other than the token's own in this datacenter. The token's cached results must
+	// remain.
 	notThePermissions := func(o mvcc.ReadOptions, q *acl.GrantsQuery) func(*cacheFixture) {
 		return func(f *cacheFixture) {
 			f.want("a b")

@@ -79,7 +79,8 @@ func (c *Cache) watchHolds(o *owner, token string) {
 
 // hideStopped hides failed and deregistered instances from the held results of a token that the
 // servers have lost. The servers deny all queries with that token, so the agent asks about the
-// instances with its own tokens. It releases c.mu during those requests.
+// instances with its own tokens. It releases c.mu during those requests. The DNS token needs
+// service:read and node:read for that query, and the agent token needs only service:read.
 func (c *Cache) hideStopped(o *owner, items []heldItem) {
 	if c.config.OwnTokens == nil {
 		return
@@ -94,8 +95,8 @@ func (c *Cache) hideStopped(o *owner, items []heldItem) {
 	}
 }
 
-// decidedBy returns the token's entries to which the cache adds a lost instance that, according to
-// the given verdicts, it no longer needs to add.
+// decidedBy returns the token's cache entries that must be updated because of the given verdicts.
+// Those are the entries to which the cache adds a lost instance whose real state is now known.
 func (o *owner) decidedBy(known verdicts) (entries []*entry) {
 	for e := range o.entries {
 		if e.hold != nil && slices.ContainsFunc(e.hold.items, func(i heldItem) bool { return releases(known[i.target], isLostQuery(e.value)) }) {

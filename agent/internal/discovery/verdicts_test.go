@@ -13,7 +13,8 @@ import (
 
 func TestVerdicts(t *testing.T) {
 	type held = *health.HeldQuery
-	// unusable checks that changed verdicts release nothing.
+	// unusable returns a scenario in which change spoils the servers' response about the instances
+	// that they have lost. The cache must then keep serving those instances.
 	unusable := func(change func(*outcome)) func(*cacheFixture) {
 		return func(f *cacheFixture) {
 			f.want("a b")
