@@ -30,7 +30,7 @@ type probe struct {
 	limit time.Duration
 }
 
-// verdict is the result of a probe.
+// verdict is the outcome of a check that another member has run once on request; see [probe].
 type verdict byte
 
 const (
@@ -42,6 +42,9 @@ const (
 // confirm is called when a check's target has not responded to this server. It asks the other
 // members to run the check too, and reports whether the failure should be recorded. If another
 // member reaches the target, confirm reassigns the check to that member and returns false.
+//
+// A connection that [Guard] refuses also counts as no response, because the target's host name may
+// resolve to an allowed address at another member.
 func (c *checks) confirm(ctx context.Context, j *job, o *check.Options, slow bool) bool {
 	for began := time.Now(); ; {
 		others := c.view().Shared.Node(c.name, nil).Others(c.cfg.Self.ID)
@@ -85,8 +88,9 @@ func (c *checks) askOthers(ctx context.Context, row *shared.Check, others []shar
 	for _, other := range others {
 		c.tasks.Go(func() {
 			p := probe{Node: c.name, CheckID: []byte(row.ID), Defined: row.Defined, to: other.ID, limit: probeLimit(row)}
-			// Batch only probes with similar expected durations, because the response to a batch is
-			// sent only after its slowest check has finished.
+			// Send the requests in batches, because one RPC per check could use up the RPC capacity
+			// that writes need. Batch only checks with similar expected durations, because the
+			// response to a batch is sent only after its slowest check has finished.
 			v, _ := c.probes.Do(fmt.Sprint(p.to, p.limit, slow), p, 1, len(p.CheckID))
 			responses <- response{other.ID, v}
 		})

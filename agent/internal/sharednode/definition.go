@@ -14,6 +14,10 @@ const nomadPrefix = "_nomad-"
 
 // validateService checks the restrictions that apply only on a shared node. reg must already have
 // passed [registration.PrepareService].
+//
+// A check's literal IP address is tested against the [Guard] already now, and not only when the
+// check connects. Otherwise a healthy instance with a forbidden target could be moved to the shared
+// node, and would become critical there.
 func (m *Member) validateService(node string, reg *check.Registration) error {
 	switch s := &reg.Service; {
 	case strings.TrimSpace(s.Address) == "":

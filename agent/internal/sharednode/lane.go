@@ -17,20 +17,20 @@ type lane struct {
 	shares  map[string]*share // by service, for services with runs in this lane
 	ranking ranking
 	turns   uint64 // logical clock for run.turn and share.delayed
-	// servedOldest is when [lane.next] last started the check that had waited longest, instead of a
-	// check of the service with the lowest load.
+	// servedOldest is when [lane.next] last let the check that had waited longest go first.
+	// Normally it prefers a check of the service with the lowest load.
 	servedOldest time.Time
 }
 
-// share holds one service's running and waiting runs in a lane.
+// share holds the executing and the waiting checks of one service in a [lane].
 type share struct {
 	load    int       // total weight of the service's runs that have slots
 	waiting list.List // elements are *run, oldest first
 	rank    int       // index in lane.ranking while any run is waiting
-	// delayed is the value of the logical clock lane.turns when a slow check of this service last
-	// gave up its slot. Slow means that the check had the slot for at least quickTime. The
-	// service's waiting checks are ranked as if they had arrived at that time. Otherwise a backlog
-	// of checks with hung targets would go before the checks of other services.
+	// delayed records when a slow check of this service last gave up its slot, as a value of the
+	// counter lane.turns. A check is slow if it had the slot for at least quickTime. The service's
+	// waiting checks are ranked as if they had only arrived then. Otherwise a backlog of checks
+	// with hung targets would go before the checks of other services.
 	delayed uint64
 }
 

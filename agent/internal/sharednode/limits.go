@@ -56,7 +56,9 @@ const (
 	oldestEvery = 2 * quickTime
 	// minSlowWait applies to a check that was interrupted because too many slow checks were
 	// executing. The check waits for room among the slow checks for its own timeout, but at least
-	// for minSlowWait. After that, it is queued like a new check.
+	// for minSlowWait. After that, it is queued like a new check. With a short fixed wait instead,
+	// checks of hung targets with long timeouts would restart so often that no other check could
+	// start.
 	minSlowWait = 3 * time.Second
 
 	// interfacesAge is how long the list of this host's addresses is cached.

@@ -108,9 +108,9 @@ func (m *Member) node(ctx context.Context) (string, error) {
 	if !versions.MayPropose(state.SharedVersion) {
 		return "", nil
 	}
-	// All live servers support shared nodes, and only a server that is down seems not to. That
-	// server may already have been upgraded: just after a start, this server's state may be too old
-	// to show that. Wait for the state, and test again.
+	// Every live server supports shared nodes, but a server that is down seems not to. That server
+	// may have been upgraded already, and this server's state may be too old to show it, as happens
+	// just after a start. Wait until the state is up to date, and test again.
 	if _, _, err := m.cfg.Replica.View(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}); err != nil || versions.Require(state.SharedVersion) != nil {
 		return "", err
 	}

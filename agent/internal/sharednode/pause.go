@@ -66,6 +66,9 @@ type nodeEpoch struct {
 // ctx is done. It runs on every server, so that a new leader can continue a pause of the removal
 // timers instead of restarting it. Time without a leader does not count, because the state may then
 // be outdated.
+//
+// The measurement is kept in memory, so a server that restarts or loads a snapshot counts from
+// zero. That only delays the deregistrations.
 func (t *Timers) Observe(ctx context.Context) error {
 	var before map[nodeEpoch]*silence
 	for backoff.Sleep(ctx, silenceInterval) {
@@ -146,7 +149,9 @@ var silentCauses = []string{
 	"did not properly respond", "unreachable host", "unreachable network", // these three are the wordings on Windows
 }
 
-// isSilent reports whether a check is critical because nothing was heard from its instance.
+// isSilent reports whether a check is critical because nothing was heard from its instance. It
+// decides by the text of the check's output, because the state records the cause of a failure
+// nowhere else. A wrong guess at worst delays the removal of instances that are already critical.
 func isSilent(c *shared.Check, row *health.Check) bool {
 	switch {
 	case row.Status != health.Critical:

@@ -41,8 +41,8 @@ func (m *Member) Recheck(timers *Timers, node, serviceID string, since time.Time
 			continue
 		}
 		if runner, ok := m.runners.Load(keyOf(c)); ok {
-			// No delay is needed to spread the checks out, because their concurrency is already
-			// limited.
+			// Run the check without a random delay. The limit on concurrent checks already keeps
+			// them from all starting at once.
 			findings[c.ID] = runner.(*check.Runner).Recheck(since, 0)
 		} else if n := timers.of(c.Node); n != nil && c.Definition.TTL > 0 {
 			findings[c.ID] = n.finding(c, since)
@@ -66,7 +66,8 @@ func (n *nodeTimers) finding(c *shared.Check, since time.Time) check.Finding {
 
 // noteReport records the time and status of an application's update of a TTL check, for
 // [Member.Recheck]. c may be nil. The check's TTL timer cannot provide that time, because an
-// election or a registration also restarts the timer.
+// election or a registration also restarts the timer. The record is kept only in the leader's
+// memory, so an election loses it.
 func (t *Timers) noteReport(c *shared.Check, status health.Status) {
 	if c == nil {
 		return

@@ -77,8 +77,8 @@ func (c *checks) dueResults(v *state.View) (due []shared.Result, causes map[*job
 		r.CheckID, r.ModifyIndex = row.ID, row.ModifyIndex
 		switch {
 		case r.TakenBy != "":
-			// The reassignment to another member is not retried. If the write is lost, the next
-			// execution of the check decides again.
+			// The result hands the check over to another member. Write it only once: if the write
+			// is lost, the next execution of the check decides again.
 			due, j.last = append(due, r), nil
 		case r.Status != stored.Status || !row.HasResult || (j.written != j.causes && r.Output != stored.Output):
 			due, c.dirty[j], causes[j] = append(due, r), true, j.causes
@@ -195,7 +195,7 @@ func (o *outputs) run(ctx context.Context, node string, interval time.Duration, 
 				results = append(results, r)
 			}
 		}
-		// If the write fails, the check's next run or TTL update buffers its output again.
+		// Ignore a failed write. The check's next run or TTL update buffers its output again.
 		_ = writeResults(v, node, results, write)
 	}
 }

@@ -36,8 +36,9 @@ func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() err
 		return err
 	}
 	ownErr := onOwn()
-	// Unlock before the write to the shared node, so that later TTL updates do not wait for a
-	// leader. A move that starts now already includes the change.
+	// Unlock the instance before the write to the shared node, so that later TTL updates do not
+	// have to wait for a leader. That is safe: if the instance's move to the shared node starts
+	// now, it already includes the change.
 	unlock()
 	if err = onShared(node); mvcc.CodeOf(err) == mvcc.Unknown || (err == nil && mvcc.CodeOf(ownErr) != mvcc.Unknown) {
 		return ownErr

@@ -31,8 +31,8 @@ type run struct {
 	lane  *lane     // the lane in which the run waits or runs, or nil
 	turn  uint64    // lane.turns when the run was queued or got its slot
 	began time.Time // when the run got its current slot
-	// inLane and inShare are the run's elements in lane.waiting and share.waiting. They are nil
-	// unless the run is waiting.
+	// inLane and inShare are this check's positions in the two queues lane.waiting and
+	// share.waiting. They are nil unless the check is waiting for a slot.
 	inLane, inShare *list.Element
 	interrupt       context.CancelFunc
 	retry           *time.Timer // set while an interrupted run waits for the slow lane

@@ -87,7 +87,8 @@ func (t *Timers) Run(ctx context.Context) {
 				nodes[row.Name] = &nodeTimers{Timers: t, name: row.Name, epoch: v.Line()}
 			}
 		}
-		// Publish the timers before starting them, so that no running timer misses a renewal.
+		// Store the timers where other goroutines find them before starting the timers. Otherwise a
+		// timer could already be running while a renewal still fails to find it.
 		t.nodes.Store(&nodes)
 		for name, n := range before {
 			if nodes[name] != n {
@@ -171,7 +172,9 @@ func (n *nodeTimers) expireMembers(ctx context.Context, members []shared.Member)
 // durations. c may be nil.
 //
 // It yields none for a check that has no TTL and no result yet. The state starts the removal timer
-// at the registration, but the instance must not be removed before its check has run.
+// at the registration, but the instance must not be removed before its check has run. The state
+// machine cannot apply this rule itself, because replaying the log entries of earlier releases has
+// to give the same state.
 func countedTimers(c *shared.Check) iter.Seq2[shared.Timer, time.Duration] {
 	if c != nil && c.Definition.TTL <= 0 && !c.HasResult {
 		c = nil
