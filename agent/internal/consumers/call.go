@@ -81,8 +81,8 @@ func isFinal(err error) bool {
 func (s *Surveyor) call(ctx context.Context, o mvcc.ReadOptions, q *consumer.Request) (*consumer.Result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	// Allow more time for the first reply, because until then the router may be failing over to
-	// another server.
+	// Allow more time for the server's first reply than for later heartbeats, because the router
+	// may first have to fail over to another server.
 	watchdog := time.AfterFunc(passTimeout, func() { cancel(errSilent) })
 	defer watchdog.Stop()
 	body, _ := json.Marshal(q) // these types always encode

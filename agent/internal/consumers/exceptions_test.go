@@ -21,7 +21,7 @@ func TestPollsOutlastTheirCaches(t *testing.T) {
 	stay := func(index uint64) func(*Table) { return func(t *Table) { t.Blocked(l, index, nil) } }
 	type steps = []func(*Table)
 	for name, c := range map[string]struct {
-		steps // one each second
+		steps // one step per second
 		want  time.Duration
 	}{
 		"a poller":                    {steps{poll(1), poll(1), poll(2), poll(2)}, testIdle - 2*time.Second},

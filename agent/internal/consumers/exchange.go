@@ -31,8 +31,8 @@ type question struct {
 	// To is the node ID of the intended recipient. Other agents ignore the message, which matters
 	// if one of them has taken over the recipient's address.
 	To string
-	// Service is the service's name. It is a byte slice, which JSON encodes as base64, so that
-	// escaped characters cannot inflate the message.
+	// Service is the service's name. It is a byte slice so that JSON encodes it as base64. As a
+	// string, a name with many escaped characters could make the gossip message too large.
 	Service []byte
 	Target  target
 	// Wake asks the agent to end the blocking queries whose clients have an outdated instance list.
@@ -190,7 +190,8 @@ func (s *Surveyor) report(q *question) *report {
 // AnswerReport handles the RPC [method.ConsumerReport], with which another agent delivers its
 // report to this server.
 func (s *Surveyor) AnswerReport(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
-	// Give up early enough that the sender does not time out on this server.
+	// Limit the time for passing the report on to another server, so that this server can respond
+	// before the reporting agent's RPC times out.
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout/2)
 	defer cancel()
 	if err := s.deliver(ctx, body); err != nil {

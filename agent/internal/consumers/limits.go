@@ -15,15 +15,17 @@ const (
 	// maxProgramBytes is the length at which the name of a client program is truncated.
 	maxProgramBytes = 64
 	// evictShare sets the size of an eviction, which drops 1/evictShare of the rows at once. Each
-	// eviction scans the whole table, and large batches keep those scans rare.
+	// eviction scans the whole table, and large batches keep those scans rare. Evicting one row at
+	// a time would need an LRU list, whose updates would cost every lookup three more CPU cache
+	// misses.
 	//
 	// evictPause is how long evictions are suspended after a scan has found too few rows that can
 	// be evicted. Rows with a running request cannot be evicted.
 	evictShare = 8
 	evictPause = time.Second
-	// addressBuckets is the number of counters for the rows per address, and serviceBuckets the
-	// number of gap records. Addresses and services are assigned to them by hash, so several can
-	// share one.
+	// addressBuckets is the number of counters that track the rows per client address.
+	// serviceBuckets is the number of [gap] records, which track for which services rows were lost.
+	// Addresses and services are assigned to them by hash, so several can share one.
 	addressBuckets = 4096
 	serviceBuckets = 1024
 	// watchGap is the longest pause after which a client's next blocking query still counts as part
@@ -36,8 +38,9 @@ const (
 	// reconnectTime is the longest time that a gRPC client takes to reconnect. Its connection and
 	// its stream each back off for up to two minutes, plus 20% of jitter.
 	reconnectTime = 5 * time.Minute
-	// adviceTime is how long a client is still flagged after a query with passing=false. The flag
-	// expires because the client may have been corrected since.
+	// adviceTime is how long a client is still reported as ignoring health after it has sent a
+	// query with passing=false. The report ends after that time, because the client may have been
+	// corrected since.
 	adviceTime = 10 * time.Minute
 	// identifyTimeout limits how long resolving a client's token may delay that client's first
 	// request.

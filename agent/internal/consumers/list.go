@@ -11,14 +11,14 @@ import (
 
 // listing describes the consumers of a service at one agent.
 type listing struct {
-	// Consumers begins with the clients that have an outdated list. Omitted is the number of
-	// consumers that were cut from its end.
+	// Consumers lists the clients, beginning with those that have an outdated instance list.
+	// Omitted is the number of clients that were cut from the end of the list.
 	Consumers []consumer.Consumer
 	Omitted   int
 	// Reach is how far back in time the agent has recorded all lookups of the service.
 	Reach time.Duration
-	// Cached is how much longer clients may use outdated responses from their caches, although
-	// their latest response was current.
+	// Cached is how much longer some clients may keep using outdated responses from their own
+	// caches, even though their most recent response was up to date.
 	Cached time.Duration
 	// TTL is the longest time for which any of the clients may cache a response.
 	TTL time.Duration `json:",omitempty"`
@@ -100,9 +100,9 @@ func (t *Table) stateOf(r *row, want target, wake bool, now time.Duration) (stat
 			state = want.stateOf(o)
 		}
 	}
-	// A client with passing=false counts as active for adviceTime, even if it looks idle. Spring
-	// Cloud polls only when it needs to call the service, and then also gets the unavailable
-	// instances.
+	// A client that sends passing=false counts as active for adviceTime, even if it has been silent
+	// for long enough to look idle. Spring Cloud, for example, polls only when it needs to call the
+	// service, and then gets the unavailable instances too.
 	active := state == consumer.Current || (state == consumer.Idle && r.passingFalse && now-r.last < adviceTime)
 	if active && r.ignoresHealth && want.InCatalog && !r.empty {
 		return consumer.IgnoresHealth

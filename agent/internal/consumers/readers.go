@@ -30,13 +30,14 @@ type Readers struct {
 	mu      sync.Mutex
 	byAgent map[string]*reader // by node ID
 	notes   int
-	// unnamed records the reads of agents that were not added because byAgent was full.
+	// unnamed records the reads of all agents for which the map byAgent had no room.
 	unnamed   note
 	nextSweep time.Duration
 }
 
 type reader struct {
-	// services is sorted by hash.
+	// services has one record for each service that the agent reads, sorted by the hash of the
+	// service's name.
 	services []note
 	// all records the agent's reads that can concern any service. It also records the reads for
 	// which the list above had no room.
@@ -108,8 +109,8 @@ func servicesOf(q any, blocks bool, each func(service string)) {
 			each(q.Service)
 		}
 	case *health.StateChecks:
-		// A client that watches all checks may rely on an instance list that it read long ago, for
-		// any service.
+		// A blocking query of all checks counts as a read of every service. Its client may rely on
+		// an instance list that it read long ago, for any service.
 		if blocks {
 			each("")
 		}

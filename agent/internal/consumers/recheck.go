@@ -87,8 +87,8 @@ func (s *Surveyor) AnswerRecheck(ctx context.Context, r *rpc.QueryRequest, body 
 	if coversNode && !caller.DecideBelow(acl.Service, "", acl.Read).Allowed {
 		hideUnsynced(found.Checks, func(id string) bool { return view.Health.Check(q.Target.Node, id) != nil })
 	}
-	// Separate the warnings here on the server, because a client agent of release 0.8 passes the
-	// results on unchanged.
+	// Convert results with warnings to the form that release 0.8 expects. That must happen here on
+	// the server, because a client agent of release 0.8 passes the results on unchanged.
 	found.SeparateWarnings()
 	body, _ = json.Marshal(found) // these types always encode
 	return send(rpc.Reply{Body: body})

@@ -22,8 +22,9 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 	}
 	for _, m := range distinct(s.evidence.members) {
 		a := s.evidence.agents[m.ID]
-		// A confirmed result can contain a report with outdated clients only if that agent is gone.
-		// Its clients may have moved to another agent since, so ignore the report.
+		// Skip an agent without a report. If the consumers are confirmed to be up to date, also
+		// skip a report with outdated clients. Such a report can only come from an agent that is
+		// gone, whose clients may have moved to another agent since.
 		if a == nil || a.listing == nil || (confirmed && a.listing.isBehind()) {
 			continue
 		}

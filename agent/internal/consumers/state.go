@@ -47,8 +47,9 @@ func (t target) stateOf(o observation) consumer.State {
 	case t.isMetBy(o.has), o.empty && t.EmptySuffices:
 		return consumer.Current
 	case o.silence <= t.Idle+o.ttl:
-		// Add the TTL, because a caching resolver hides the client's lookups from the agent until
-		// the TTL has expired.
+		// The client still counts as active and outdated. The idle time is extended by the TTL,
+		// because a caching resolver hides the client's lookups from the agent until the TTL has
+		// expired.
 		return consumer.Behind
 	case o.denied:
 		return consumer.Denied

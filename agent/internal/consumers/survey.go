@@ -31,7 +31,7 @@ type survey struct {
 
 	evidence evidence
 	verdict  verdict
-	// notesAt is when the survey last asked the servers which agents read the service.
+	// notesAt is when this request last asked the servers which agents read the service.
 	notesAt time.Time
 	// existed is set once an instance that the request selects is known to exist or to have
 	// existed. searched is set once the history has been searched for such an instance.
@@ -182,9 +182,9 @@ func selects(q *consumer.Request, node, id string) bool {
 	return (q.ID == "" || q.ID == id) && (q.Node == "" || catalog.SameName(q.Node, node))
 }
 
-// pass requests a report from each member from which a first or a newer report is needed. The
-// servers' reports can name further agents that read the service. The method continues until each
-// of those agents has been asked too, or the time is up.
+// pass runs one round of requests: it asks each member from which a first or a newer report is
+// needed. The servers' reports can name further agents that read the service, so pass continues
+// until those agents have been asked too, or the time is up.
 func (s *survey) pass(ctx context.Context) {
 	end := s.evidence.began.Add(passTimeout)
 	if last := s.deadline.Add(2 * replyTimeout); last.After(end) {
@@ -212,7 +212,7 @@ func (s *survey) judge() {
 }
 
 // withServers returns the client agents in the given list, plus all servers that are alive and
-// whose release records consumers.
+// whose release records consumers, as the gossip tag ft_cons shows.
 func (s *survey) withServers(members []gossip.Member) []gossip.Member {
 	members = slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return m.IsServer() })
 	for _, m := range s.evidence.members {

@@ -21,7 +21,8 @@ type Table struct {
 	identify Identify // nil if ACLs are disabled
 	began    time.Time
 	seed     maphash.Seed
-	// catalog is the hash of the empty name, under which watches of the whole catalog are recorded.
+	// catalog is the hash of the empty service name. Clients that watch all checks, and so depend
+	// on every service, are recorded under this hash.
 	catalog uint64
 	// addressLimit is maxRowsPerAddress, or less in tests.
 	addressLimit uint16
@@ -47,6 +48,9 @@ type key struct {
 // row records one distinct query of one client. Its times are durations since Table.began. A row
 // fills two CPU cache lines, and the fields are ordered so that a repeated lookup touches only the
 // first.
+//
+// One row per client would not be enough, because an up-to-date lookup of one tag could hide that
+// the client has an outdated list for another tag.
 type row struct {
 	hash uint64 // hash of the row's key
 	// has is the version of the instance list that the client had at its latest request, and last
@@ -66,8 +70,8 @@ type row struct {
 
 	client, service uint64
 	address         [16]byte
-	// cachedUntil is when the client's cached responses expire that are older than its latest
-	// version, r.has.
+	// cachedUntil is the time by which all responses have expired that the client may have cached
+	// before it got its latest version, r.has.
 	cachedUntil time.Duration
 	label       *label // nil for DNS clients
 	// polled is the time of the latest HTTP poll that returned instances with the version r.has.
@@ -84,9 +88,9 @@ type label struct {
 	program, accessor string
 	// denied is when the client's token was last found invalid, or zero.
 	denied time.Duration
-	// These fields apply to a client that watches all checks. notifiedAt is when the agent first
-	// noticed that this watch had been sent the Raft index notifiedIndex. The client has known of
-	// the change at that index since then.
+	// These fields apply to a client that watches all checks. notifiedIndex is a Raft index that
+	// the agent has sent to that watch, and notifiedAt is when the agent first noticed that it had.
+	// The client has known of the change at that index since then.
 	notifiedAt    time.Duration
 	notifiedIndex uint64
 }

@@ -296,7 +296,8 @@ func TestRequestsWithoutRoomAreUnknown(t *testing.T) {
 
 func TestRowSet(t *testing.T) {
 	var s rowSet
-	// All hashes select the last slot, and pairs of them have the same upper bits.
+	// hash returns hashes that collide: all of them select the last slot of the hash table, and
+	// each pair has the same upper 16 bits.
 	hash := func(i int) uint64 { return uint64(i/2)<<48 | uint64(i)<<20 | (slotCount - 1) }
 	expect := func(count int, kept func(i int) bool) {
 		t.Helper()

@@ -36,8 +36,8 @@ type memberState struct {
 	// the service, and is nil unless the member is a server that has sent that list.
 	listing *listing
 	notes   *notes
-	// cachesClear is when the outdated responses in the caches of the member's clients expire. It
-	// is zero while any of those clients is still behind.
+	// cachesClear is when the member's clients can no longer have an outdated response in their
+	// caches. It is zero while any of those clients has not yet received the required version.
 	cachesClear time.Time
 	// silent is set if the member did not respond to the latest request.
 	silent bool
@@ -72,8 +72,8 @@ type verdict struct {
 	// unasked is set if a member in v.ask has never been asked. silent is set if a member in v.ask
 	// did not respond to the latest request.
 	unasked, silent bool
-	// needsNotes is set if asking the servers again which agents read the service could resolve an
-	// entry in v.unknown.
+	// needsNotes is set if the survey should ask the servers again which agents read the service,
+	// because their responses could settle something that v.unknown lists.
 	needsNotes bool
 	behind     bool
 	unknown    []consumer.Unknown

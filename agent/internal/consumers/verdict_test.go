@@ -69,7 +69,8 @@ func TestJudge(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*scene)
-		// ask names the members to ask. unknown has the node and a part of the reason of each entry.
+		// ask names the members that the verdict must want to ask. unknown has the node name and a
+		// part of the reason for each of the verdict's unknown entries.
 		ask     string
 		unknown []string
 		notes   bool

@@ -59,7 +59,7 @@ func (r *row) end(q *request, now time.Duration) {
 // acknowledged returns the version that a client proves to have by sending index in a blocking
 // query. It returns the zero version unless this agent has sent the client that index. Any other
 // index may come from another cluster, another endpoint, or a cached result with instances that the
-// servers have lost.
+// servers have lost. Such a combined result has no version.
 func (r *row) acknowledged(index uint64) consumer.Version {
 	switch {
 	case r.watch != nil && r.watch.sent.Index == index:
@@ -80,8 +80,8 @@ func (t *Table) Blocked(l consumer.Lookup, index uint64, wake func()) (done func
 	r, denied := t.findOrCreate(k, &l)
 	if denied {
 		return func(v consumer.Version, empty bool) {
-			// The response has instances, so the token was granted access to the service while the
-			// query was blocked.
+			// The response has instances, so the token must have gained access to the service while
+			// the query was blocked. Record the client now.
 			if !empty {
 				t.Served(l, v, false, 0)
 			}
@@ -93,8 +93,8 @@ func (t *Table) Blocked(l consumer.Lookup, index uint64, wake func()) (done func
 	}
 	has, now := r.acknowledged(index), t.now()
 	if !r.isOpen() && r.polled >= r.last && now-r.polled < watchGap && index == r.has.Index {
-		// The preceding request only fetched the index for this watch, so do not count it as a
-		// poll.
+		// A client that uses blocking queries begins with one ordinary request, to get its first
+		// index. Do not count that request as a poll.
 		r.polled = 0
 	}
 	q := &request{since: now, has: func() consumer.Version { return has }, wake: wake}
@@ -154,6 +154,10 @@ func (t *Table) openGap(service uint64) (end func()) {
 }
 
 // catalogWatch returns the row of a client's watch of the whole catalog, or nil.
+//
+// A client that watches only the list of service names is not recorded as such a watcher, because a
+// drain does not change that list. Spring Cloud Consul is an example: only its polls are recorded,
+// so it becomes idle like any other silent client.
 func (t *Table) catalogWatch(client uint64) *row {
 	if r := t.rows.find(t.hash(key{client: client, service: t.catalog})); r != nil && r.watch != nil {
 		return r
@@ -217,8 +221,9 @@ func (t *Table) silence(r *row, now time.Duration) time.Duration {
 // change, the watch must be filtered to other checks, so this method wakes it once to deliver the
 // new index.
 //
-// The method does not wake the watch for a removed instance. A watch can miss a removal, and its
-// client then still uses the instance.
+// The method does not wake the watch if the instance was removed instead of becoming unavailable. A
+// watch can miss a removal, and its client then still uses the instance, so the client must keep
+// counting as outdated.
 func (t *Table) ignored(r *row, want target, now time.Duration) time.Duration {
 	all := t.runningCatalogWatch(r.client, now)
 	if all == nil || r.label == nil {
