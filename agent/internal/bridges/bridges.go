@@ -1,5 +1,6 @@
-// Package bridges runs on the leader and keeps the catalog in step with the services that
-// ZooKeeper and etcd clients register, and with those of Kubernetes. See DESIGN.md.
+// Package bridges copies into the catalog the services that applications have registered in
+// ZooKeeper, etcd or Kubernetes, and keeps the copies up to date. It runs on the leader. DESIGN.md
+// explains the decisions.
 package bridges
 
 import (
@@ -28,7 +29,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Run reconciles every bridge until ctx is done.
+// Run keeps the catalog's copy of each bridge's services up to date, until ctx is done.
 func Run(ctx context.Context, c Config) {
 	var workers sync.WaitGroup
 	defer workers.Wait()

@@ -46,6 +46,9 @@ func curatorService(dir string, e entry) (string, bool) {
 	return dir, e.owner != 0 || (dir != "" && len(e.data) > 0)
 }
 
+// parseCurator parses a registration of Curator's service discovery. The payload can have any JSON
+// type. Spring's instance_status is case-insensitive, and a blank value means that the instance is
+// up. The format was checked against Curator 5.4 and the source of Spring Cloud ZooKeeper.
 func parseCurator(e entry) (endpoint, error) {
 	var v struct {
 		Address       string
@@ -78,6 +81,8 @@ func parseCurator(e entry) (endpoint, error) {
 	return out, nil
 }
 
+// dubboService takes the service name from the interface name in a provider's path. Dubbo
+// URL-escapes that name, like the provider's URL.
 func dubboService(dir string, _ entry) (string, bool) {
 	name, ok := strings.CutSuffix("/"+dir, "/providers")
 	name = strings.TrimPrefix(name, "/")
@@ -97,6 +102,8 @@ func splitDubboURL(name string) (scheme, address, query string, ok bool) {
 	return scheme, address, query, ok
 }
 
+// parseDubbo parses the URL of a Dubbo provider. The parameter "disabled" takes precedence over
+// "enabled". The format was checked against the source of Dubbo's ZooKeeper registry.
 func parseDubbo(e entry) (endpoint, error) {
 	scheme, address, query, ok := splitDubboURL(e.name())
 	colon := strings.LastIndexByte(address, ':') // an IPv6 address may lack brackets
@@ -131,6 +138,8 @@ func serversetService(dir string, e entry) (string, bool) {
 	return dir, strings.HasPrefix(e.name(), "member_")
 }
 
+// parseServerset parses a member of a Finagle serverset. An instance without a status is not alive.
+// The format was checked against the source of Finagle's serverset2.
 func parseServerset(e entry) (endpoint, error) {
 	var v struct {
 		ServiceEndpoint struct {
@@ -148,6 +157,8 @@ func parseServerset(e entry) (endpoint, error) {
 	return out, err
 }
 
+// parseGRPC parses an endpoint that etcd's endpoints manager has stored, as of etcd 3.7. The field
+// Metadata can have any JSON type, and the field Op is ignored.
 func parseGRPC(e entry) (endpoint, error) {
 	var v struct {
 		Addr     string

@@ -25,17 +25,19 @@ const sourceMeta = "bridge-service"
 // instance is a catalog registration, with its check, that a bridge derives from a znode, an etcd
 // key or a Kubernetes Service.
 type instance struct {
-	// entry names the znode, etcd key or Kubernetes Service. path is the same name in a form that
-	// is safe to display.
+	// entry is the name of the znode, etcd key or Kubernetes Service from which the instance comes.
+	// path is the same name without any secrets, for display.
 	entry, path string
-	// source is the original service name, or the Kubernetes namespace; see sourceMeta.
+	// source identifies who has published the instance: the service name as the client wrote it, or
+	// the Kubernetes namespace. See sourceMeta.
 	source  string
 	created int64 // the zxid that created the znode, or 0
 	service catalog.Service
 	check   health.Check
 }
 
-// translate returns the registration for an entry, or nil if the format ignores the entry.
+// translate converts a znode or etcd key to a catalog registration. It returns nil if, in the
+// bridge's format, the entry is not a registration.
 func translate(d *bridge.Definition, e entry) (*instance, error) {
 	f := formats[d.Format]
 	dir := e.path[len(d.Prefix()) : len(e.path)-len(e.name())]

@@ -19,6 +19,9 @@ import (
 
 // kubernetesSource watches the Services and EndpointSlices of a Kubernetes cluster. Each Service
 // counts as one entry of the bridge, with the key NAMESPACE/NAME.
+//
+// It uses net/http, because the client-go library would add 9 MB to the binary. The bridge does not
+// change the catalog until the watches of both kinds of object are running.
 type kubernetesSource struct {
 	api     *apiServer
 	changed chan struct{}
@@ -33,15 +36,16 @@ type kubernetesSource struct {
 	// listed again, and annotated is set when an annotated Service changes.
 	dirty               map[string]bool
 	relisted, annotated bool
-	// trusted is set once the latest list from the API server has passed check, which rejects an
-	// unexpectedly empty list. From then on, watch events may remove even the bridge's last
-	// instance.
+	// trusted is set once the method check has accepted the latest list from the API server. That
+	// method rejects a list that is unexpectedly empty. From then on, watch events may remove even
+	// the bridge's last instance.
 	trusted bool
 	// parsed caches the settings parsed from each valid Service, and published caches the instances
 	// built from those settings.
 	parsed    map[string]*publication
 	published map[string][]*instance
-	// granted holds the settings with which the last scan published each Service.
+	// granted holds the settings, such as the catalog name, with which the last full scan has
+	// published each Kubernetes Service.
 	granted map[string]*publication
 }
 

@@ -86,7 +86,8 @@ func decodeObject(raw []byte) (*object, error) {
 }
 
 var (
-	// errExpired is "410 Gone": the version to continue from has been compacted.
+	// errExpired is the API server's response "410 Gone". It means that a watch cannot continue,
+	// because the server has compacted the resource version at which the watch stopped.
 	errExpired    = errors.New("the resource version has expired")
 	errObjectSize = fmt.Errorf("an object exceeds the limit of %d bytes", maxObjectBytes)
 	errSilent     = fmt.Errorf("no response for %v", responseDelay)
@@ -94,7 +95,7 @@ var (
 	errNoList     = errors.New("the response is not a list of Kubernetes objects")
 )
 
-// apiServer lists and watches objects.
+// apiServer is a client of the Kubernetes API server, which lists and watches objects.
 type apiServer struct {
 	bridge.Definition
 	client *http.Client
@@ -118,7 +119,8 @@ func newAPIServer(d bridge.Definition, delayed func(resource, error)) *apiServer
 	}, delayed}
 }
 
-// response reads JSON values of a limited size.
+// response reads the body of a Kubernetes API response as a series of JSON values, each of a
+// limited size.
 type response struct {
 	*json.Decoder
 	io.Closer
@@ -195,8 +197,9 @@ func (a *apiServer) get(ctx context.Context, r resource, query url.Values) (*res
 	})
 	got, err := a.client.Do(request)
 	if !delay.Stop() {
-		// Wait for the timer's callback. If it ran after the watch had started, it would freeze a
-		// working bridge.
+		// Wait until the timer's callback has finished. That callback reports the request as
+		// delayed, which stops the bridge from changing the catalog. If it ran after the watch had
+		// started, it would stop a working bridge.
 		<-reported
 	}
 	if err != nil {
@@ -343,7 +346,8 @@ func (a *apiServer) describe(r resource, err error) error {
 		err = fmt.Errorf("cannot resolve %s", failed.Name)
 	}
 	if failed, ok := errors.AsType[x509.CertificateInvalidError](err); ok {
-		// The detail may contain the current time, which would change the status on every attempt.
+		// Omit the detail, because it may contain the current time. The bridge's status would then
+		// change, and be written again, on every attempt.
 		failed.Detail = ""
 		err = failed
 	}

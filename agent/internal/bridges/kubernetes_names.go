@@ -26,8 +26,8 @@ func (a *applicant) namespace() string { return a.service.Metadata.Namespace }
 
 // applicants returns the Services whose annotations ask for them to be published, oldest first.
 func (k *kubernetesSource) applicants(s *scan) (all []*applicant) {
-	// Reconstruct the previous settings from the registered instances, for Services that have no
-	// stored claim yet.
+	// A Service may have no stored settings (claim) yet, for example during an upgrade. Reconstruct
+	// its previous settings from the instances in the catalog.
 	registered := map[string]*bridge.Claim{}
 	for _, service := range s.registered() {
 		if key := service.Meta[sourceMeta] + "/" + service.Meta[serviceMeta]; registered[key] == nil {

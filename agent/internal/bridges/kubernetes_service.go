@@ -277,7 +277,7 @@ func joinFamilies(all []address) []address {
 	return slices.DeleteFunc(all, func(a address) bool { return a.host == "" })
 }
 
-// instance returns the registration of an address.
+// instance returns the catalog registration for one address of the published Service.
 func (p *publication) instance(a address) *instance {
 	c := &p.claim
 	s := catalog.Service{

@@ -44,7 +44,8 @@ func TestKubernetesFreezesWhileTheAPIServerIsSilent(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
-		// answersPings leaves TLS and HTTP/2 working, as a proxy in front of a stalled server does.
+		// answersPings makes the silent server keep TLS and HTTP/2 working, as a proxy in front of
+		// a stalled server does.
 		answersPings, newLeader bool
 		reason                  string
 	}{

@@ -27,7 +27,7 @@ const testJWT = "unlisted.jwt"
 // fakeAPI serves lists, and the events that a test sends.
 type fakeAPI struct {
 	mu     sync.Mutex
-	lists  map[string]string // an empty one is denied
+	lists  map[string]string // a request for an empty list is denied
 	events map[string]chan string
 }
 
@@ -253,7 +253,8 @@ func TestKubernetesNameBelongsToItsService(t *testing.T) {
 	api.send("endpointslices", "DELETED", pod)
 	s.await("")
 
-	// A new leader finds no pod, a mistyped annotation, and a rival that sorts first.
+	// A new leader takes over while the published Service has no pod and a mistyped annotation.
+	// Another namespace, which sorts first, wants the same name, and must not get it.
 	stop()
 	api.mu.Lock()
 	restarted := newFakeAPI([]string{kubeService("a", "web", sync), kubeService("shop", "web", `"~sync": "ture"`)}, []string{kubeSlice("a", "web", 9)})
@@ -295,7 +296,8 @@ func TestKubernetesLastPodGoesDuringAnElection(t *testing.T) {
 }
 
 func TestGrantNames(t *testing.T) {
-	// An applicant is NAMESPACE:PREVIOUS>WANTED, and a "?" is an invalid annotation.
+	// Each word in a key describes a Service as NAMESPACE:PREVIOUS>WANTED, with its previous and
+	// its wanted catalog name. A "?" is an invalid annotation.
 	for applicants, want := range map[string]string{
 		"a:x>y b:y>x":       "y x",
 		"a:>x b:>x":         "x -",

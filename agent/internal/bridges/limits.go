@@ -3,14 +3,16 @@ package bridges
 import "time"
 
 const (
-	// minPause is the shortest time between two passes of a bridge, so that a burst of changes
-	// shares one scan. After a longer scan, the pause is as long as the scan, up to maxPause.
+	// minPause is the shortest time between two updates of the catalog by one bridge, so that a
+	// burst of changes is handled by one scan of the source. If a scan takes longer than minPause,
+	// the pause is as long as the scan, up to maxPause.
 	minPause = 50 * time.Millisecond
 	maxPause = 400 * time.Millisecond
-	// retryInterval is the time between passes while a bridge is frozen or cannot write.
+	// retryInterval is how often a bridge tries again while it cannot write, or must not change the
+	// catalog because its token or source is unusable.
 	retryInterval = 500 * time.Millisecond
-	// refreshInterval is the longest time between passes. Each pass releases the worker's previous
-	// view of the state, so an idle bridge does not keep old state in memory.
+	// refreshInterval is the longest time that a bridge's worker sleeps. Each time it wakes, it
+	// releases its previous view of the state, so an idle bridge does not keep old state in memory.
 	refreshInterval = 2 * time.Second
 	// resyncInterval is the time between full scans. A full scan also repairs the checks that a
 	// client has edited.
@@ -28,7 +30,7 @@ const (
 	// maxShownPath is the maximum length in bytes of a path in a check's output or in the bridge's
 	// status.
 	maxShownPath = 512
-	// maxSkipped is the number of skipped entries that the status lists.
+	// maxSkipped is the maximum number of unpublished registrations that a bridge's status lists.
 	maxSkipped = 100
 )
 
@@ -47,7 +49,8 @@ const (
 	pageSize    = 500
 	listTimeout = time.Minute
 	// watchTime is how long the API server is asked to keep a watch request open. A request that is
-	// still open watchGrace later is considered stalled.
+	// still open watchGrace later is considered stalled. That timeout is needed because a stalled
+	// watch looks like an idle cluster.
 	watchTime  = 30 * time.Second
 	watchGrace = 15 * time.Second
 	// maxRetryAfter bounds the delay that the server may ask for, in seconds.

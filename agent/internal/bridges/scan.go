@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/catalog/bridge"
 )
 
-// scan collects the instances that a bridge should register as of one view.
+// scan reads a bridge's source, and collects the instances that the bridge should have in the
+// catalog for one version of the state.
 type scan struct {
 	bridge.Definition
 	view  *state.View
@@ -21,7 +22,8 @@ type scan struct {
 	instances  []*instance
 	status     bridge.Status
 	unreadable int
-	// sources and skipped become the fields with the same names in [wanted].
+	// When the scan has finished, sources and skipped are copied to the fields with the same names
+	// in [wanted].
 	sources map[string]string
 	skipped map[string]bool
 	// contested holds the catalog names that several sources want to publish, such as a-b for the
@@ -52,7 +54,8 @@ func (s *scan) registered() []*catalog.Service {
 	return nil
 }
 
-// add adds the instances of an entry, which belong to one service, if the token may register them.
+// add records the instances that come from one znode, etcd key or Kubernetes Service, if the
+// bridge's token may register them. All of them must belong to one service.
 func (s *scan) add(instances ...*instance) {
 	if len(instances) == 0 {
 		return
@@ -113,8 +116,9 @@ func (s *scan) assignNames() {
 	}
 }
 
-// keepHolders reserves each contested name for the source that holds it, until holdTime after that
-// source's last instance is gone. The instance may only be restarting.
+// keepHolders handles catalog names that several sources want. It reserves each such name for the
+// source that has it now, until holdTime after that source's last instance is gone, because the
+// instance may only be restarting.
 func (s *scan) keepHolders(first map[string]string, rivals map[string]map[string]bool) {
 	for name, h := range s.holders {
 		switch {
@@ -133,7 +137,8 @@ func (s *scan) keepHolders(first map[string]string, rivals map[string]map[string
 	}
 }
 
-// collision returns an error if the name of an instance is assigned to another source.
+// collision returns an error if the instance cannot be published, because its catalog name is
+// assigned to another source.
 func (s *scan) collision(in *instance) error {
 	switch winner := s.sources[in.service.Name]; {
 	case in.source == winner:

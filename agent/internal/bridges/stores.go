@@ -39,7 +39,8 @@ type translation struct {
 
 // storeSource reads the etcd or ZooKeeper store.
 type storeSource struct {
-	// previous holds the translations of the last scan, so that the next parses only changed rows.
+	// previous caches the registrations that the last scan has parsed, so that the next scan has to
+	// parse only the znodes or keys that have changed.
 	previous, translated map[row]translation
 }
 
@@ -118,7 +119,8 @@ func (s *scan) private(n *znode.Node) bool {
 	return n != nil && !s.ZooKeeperCaller(s.token != nil && s.token.Management()).May(n.ACL, znode.PermRead)
 }
 
-// privateReason explains why a private node is skipped.
+// privateReason returns the text with which the bridge's status explains that a znode is skipped
+// because its ACL denies the bridge access.
 func (s *scan) privateReason() string {
 	switch {
 	case s.Token == "":

@@ -89,7 +89,8 @@ func (w *wanted) instance(id string) (newest *instance) {
 // Servers at their memory limit refuse additions, but still accept updates.
 type changes struct{ added, updated, removed [][]health.TxnOp }
 
-// differences compares the dirty instances with the catalog.
+// differences compares the instances in w.dirty with the catalog, and returns the operations that
+// bring the catalog up to date.
 func (w *wanted) differences(view *state.View, node string) (c changes) {
 	type endpoint struct {
 		address string

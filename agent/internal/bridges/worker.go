@@ -21,7 +21,7 @@ type source interface {
 	// watch registers w to be woken by any change in the source. It returns an error if the bridge
 	// must not change the catalog at present.
 	watch(s *scan, w *mvcc.Watch) error
-	// scan reads all entries.
+	// scan reads all registrations in the source, and adds them to s.
 	scan(s *scan)
 	// update brings the given wanted instances up to date with the source's changes since the last
 	// call of scan or update. old is the view at that call. update returns false if a full scan is
@@ -35,7 +35,7 @@ type source interface {
 // errStarting means that a source has no data yet.
 var errStarting = errors.New("the bridge is starting")
 
-// worker reconciles one bridge.
+// worker keeps the catalog up to date for one bridge.
 type worker struct {
 	Config
 	name string
@@ -52,7 +52,8 @@ type worker struct {
 	holders map[string]holder
 
 	failing bool
-	// refused counts the new instances that the last pass could not register for lack of memory.
+	// refused counts the new instances that the worker's last update could not register, because
+	// the servers were at their memory limit.
 	refused int
 }
 
@@ -91,7 +92,8 @@ func (k *worker) pass(ctx context.Context, view *state.View, b *bridge.Bridge, w
 	}
 }
 
-// plan returns the changes that reconcile a bridge, and its new status.
+// plan returns the changes that bring the catalog up to date with a bridge's source, and the
+// bridge's new status.
 func (k *worker) plan(ctx context.Context, view *state.View, b *bridge.Bridge, w *mvcc.Watch) (changes, bridge.Status) {
 	if k.source == nil || k.definition != b.Definition {
 		k.openSource(ctx, b.Definition)
@@ -175,7 +177,9 @@ func (k *worker) openSource(ctx context.Context, d bridge.Definition) {
 }
 
 // refreshWanted brings k.wanted up to date. It applies only the changes since the last pass if
-// possible, and otherwise runs a full scan.
+// possible, and otherwise runs a full scan. A full scan is needed after a change that involves a
+// registration that could not be published, a name collision, a znode's ACL, an annotated
+// Kubernetes Service or the bridge's token.
 func (k *worker) refreshWanted(s *scan) {
 	current := k.wanted != nil && k.token == s.token && k.view.Line() == s.view.Line() && time.Since(k.scanned) < resyncInterval
 	if current && k.source.update(s, k.view, k.wanted) {
@@ -205,7 +209,8 @@ func (k *worker) ready(view *state.View, b *bridge.Bridge, node *catalog.Node) (
 	return token, nil
 }
 
-// apply stores the status and the changes, and reports whether that succeeded.
+// apply stores the status and the changes, and reports whether that succeeded. The status is
+// replicated so that any server can serve it, and is written only when it changes.
 func (k *worker) apply(ctx context.Context, view *state.View, b *bridge.Bridge, c changes, status bridge.Status) bool {
 	o := k.origin()
 	var err error
@@ -213,8 +218,9 @@ func (k *worker) apply(ctx context.Context, view *state.View, b *bridge.Bridge, 
 		err = k.Apply(ctx, o, &bridge.Report{Name: b.Name, Status: status})
 	}
 	k.refused = 0
-	// Have the next pass compare the added instances with the catalog again. They may be refused
-	// below, or a client may remove them before the next pass's view contains them.
+	// Make the next update compare the added instances with the catalog again. The servers may
+	// refuse them below, or a client may deregister them before this worker has seen them in the
+	// catalog.
 	for _, ops := range c.added {
 		k.wanted.dirty[ops[0].Service.Service.ID] = true
 	}

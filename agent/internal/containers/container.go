@@ -51,7 +51,12 @@ func (c *container) stateID() string { return fmt.Sprintf("container:%.12s", c.i
 
 func (c *container) isAlive() bool { return c.State.Status == running || c.State.Status == paused }
 
-// cannotStart reports whether a container that should always run has failed to start. Docker does not retry that.
+// cannotStart reports whether a container that should always run has failed to start. Docker does
+// not retry that.
+//
+// Only the restart policies "always" and "unless-stopped" show that the container is meant to run.
+// The error alone is not enough: Docker keeps it until the container runs again, so a container
+// that was retired long ago can have one too.
 func (c *container) cannotStart() bool {
 	policy := c.HostConfig.RestartPolicy.Name
 	return c.State.Status == exited && c.State.Error != "" && (policy == "always" || policy == "unless-stopped")
@@ -73,7 +78,8 @@ func (c *container) agreesWith(s *summary) bool {
 }
 
 // note updates the container from a Docker event. An event can make the container's instance
-// unavailable, but only an inspection can make it available.
+// unavailable, but only an inspection can make it available. A container can be restarted, so the
+// event's timestamp decides whether it concerns the current run.
 func (c *container) note(e event) {
 	at, attributes := time.Unix(0, e.TimeNano), e.Actor.Attributes
 	if at.Before(c.State.StartedAt) {

@@ -44,6 +44,9 @@ type decision struct {
 
 // decide computes the instance that a container should have in the registry. It has no side
 // effects, and depends only on its arguments.
+//
+// The instance of a container that has ended has no port check. It keeps the container's last
+// address, because a change of address would look like two applications that share one instance ID.
 func decide(c *container, h host, before previous, now time.Time) decision {
 	if (c.isStopped() && !c.cannotStart()) || (!c.isAlive() && !hasCrashed(c, h, before.status)) {
 		return decision{}
@@ -104,14 +107,15 @@ func hasCrashed(c *container, h host, before health.Status) bool {
 	case state.Status != exited || state.ExitCode == 0:
 		return false
 	case c.ended.After(state.StartedAt) && state.Error == "":
-		// The agent saw the container end without a stop. A start error rules this case out,
-		// because a failed start can overwrite the exit code.
+		// The agent saw the container end, and saw no deliberate stop, so the container has
+		// crashed. This case does not apply if the container has a start error, because a failed
+		// start can overwrite the exit code.
 		return true
 	default:
 		// The agent did not see the container end, so it may also have missed a deliberate stop.
 		unlikeStop := state.OOMKilled || (state.ExitCode != exitKilled && state.ExitCode != exitTerminated)
-		// A failure of only the port is no evidence of a crash, because a deliberate stop also
-		// closes the port.
+		// If only the check of the container's port has failed, that is no evidence of a crash,
+		// because a deliberate stop also closes the port.
 		hadFailed := before == health.Critical && !c.addressSuspect
 		return hadFailed || (before != "" && unlikeStop)
 	}

@@ -37,7 +37,8 @@ type event struct {
 	}
 }
 
-// summary is one entry in Docker's list of containers.
+// summary is one entry in Docker's list of containers. The agent requests that list without a label
+// filter, because a filter would hide a container whose label is misspelled.
 type summary struct {
 	ID              string
 	Names           []string
@@ -48,7 +49,8 @@ type summary struct {
 }
 
 // inspection is Docker's detailed description of one container, as "docker inspect" shows it. It
-// has only the fields that the agent needs.
+// has only the fields that the agent needs. Docker's response also contains secrets, such as the
+// container's environment variables, and must never be logged.
 type inspection struct {
 	Name  string
 	State struct {

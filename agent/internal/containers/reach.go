@@ -11,7 +11,8 @@ import (
 
 // metaLocalSubnet is a key in an instance's metadata. It is set if the instance's address is
 // internal to its host, and its value is the subnet of that address. It is stored in the catalog,
-// so that any agent can explain why the instance is unreachable.
+// so that any agent can explain why the instance is unreachable. The instance stays registered,
+// because a proxy on the same host may be its only client.
 const metaLocalSubnet = "docker-local-subnet"
 
 // metaOf returns the metadata for an instance: metaLocalSubnet if its address is internal to this

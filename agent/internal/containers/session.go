@@ -14,7 +14,7 @@ import (
 // the tracker, and that goroutine never waits for Docker.
 type session struct {
 	tracker *tracker
-	// settled is called whenever no inspection is queued or running.
+	// settled is called whenever no inspection of a container is queued or running.
 	settled func()
 	// results carries functions that apply the outcome of a request or an event to the tracker.
 	// [session.run] calls them.

@@ -40,7 +40,8 @@ type rig struct {
 	// fault can delay the response for a path, or replace it with an error. It is called after the
 	// response is computed.
 	fault func(path string) (time.Duration, error)
-	// The calls of the engine, the registry and the kernel, and the requests in flight.
+	// calls counts the calls to the Docker engine, the registry and the kernel. pending counts the
+	// requests in flight.
 	calls, pending int
 }
 
@@ -395,7 +396,7 @@ func TestBadNewsNeedsNoInspection(t *testing.T) {
 
 func TestFailedInspectionIsRepeated(t *testing.T) {
 	withRig(t, func(r *rig) {
-		r.port.Check.Status = health.Critical // which distrusts no confirmed container
+		r.port.Check.Status = health.Critical // must not affect a container whose state Docker has confirmed
 		r.follow()
 		r.run("a")
 		r.impair(anyInspection, 0, errors.New("busy"))
@@ -562,7 +563,7 @@ func (w *world) step() {
 		delete(w.byName, name)
 	case m.address == "" && choice == 2:
 		if !m.always {
-			pass(5 * time.Second) // the failure would hide how a run has ended that was never inspected
+			pass(5 * time.Second) // otherwise the failure could hide how an uninspected run has ended
 		}
 		m.crashed = m.crashed || m.always && m.hasRun
 		w.FailStart(name, "port in use")

@@ -21,8 +21,9 @@ type tracker struct {
 	problems  *problems
 
 	host host
-	// subnets holds the Docker subnets that are known to have existed when host.addresses was last
-	// read. A new subnet makes the tracker read the addresses again.
+	// subnets holds the Docker subnets that existed when the agent last read its own interface
+	// addresses into host.addresses. A container on any other subnet makes the tracker read the
+	// addresses again.
 	subnets      map[netip.Prefix]bool
 	byID, byName map[string]*entry
 	// urgent and routine queue the containers to inspect. urgent is for inspections after an event,
@@ -66,8 +67,8 @@ func (t *tracker) handle(ev event) {
 	case ev.Action == "destroy":
 		t.forget(e)
 	case ev.Action == "connect" && !e.isAlive():
-		// The container is starting. An inspection would block until the "start" event, which
-		// triggers one anyway.
+		// The container is starting. Do not inspect it now, because Docker would block the
+		// inspection until the "start" event, and that event triggers an inspection anyway.
 	default:
 		e.note(ev)
 		t.apply(e)
@@ -105,8 +106,8 @@ func (t *tracker) listed(all []summary) error {
 		case e.inspecting:
 		case t.listings%sweepListings != 0 && e.unconfirmed.IsZero() && e.agreesWith(summaries[id]):
 			e.confirmed = time.Now()
-			// The container is unchanged, but the agent's addresses or the registry may have
-			// changed.
+			// The container is unchanged. Register it again anyway, because the agent's addresses
+			// may have changed, or the registry may now accept an instance that it had rejected.
 			t.apply(e)
 		default:
 			t.routine.add(id)
@@ -239,7 +240,8 @@ func (t *tracker) claimName(e *entry, name string) {
 func (t *tracker) releaseName(e *entry) {
 	t.deregister(e)
 	delete(t.byName, e.Name)
-	// Keep the HEALTHCHECK result, because Docker may have forgotten it in a restart.
+	// Clear only the name and status, and keep the container's HEALTHCHECK result. Docker may have
+	// forgotten that result in a restart.
 	e.Name, e.State.Status = "", ""
 }
 
@@ -256,8 +258,8 @@ func (t *tracker) apply(e *entry) {
 	if d.instance != nil && d.refusal == nil {
 		e.registered = d.instance
 	} else {
-		// Also deregister if the registry rejected an update, because the old instance would be
-		// wrong.
+		// Deregister the instance even if it is only the update that the registry has rejected,
+		// because the old registration no longer describes the container.
 		t.deregister(e)
 	}
 	if e.unconfirmed.IsZero() {
@@ -311,9 +313,9 @@ func (t *tracker) portHasFailed(e *entry) bool {
 		return false
 	}
 	c, ok := t.registry.CheckState(e.registered.Probe.ID)
-	// A hanging Docker engine is noticed only when a request times out, so also consider the time
-	// between e.confirmed and e.unconfirmed. A check with a single status change in that time has
-	// merely passed for the first time.
+	// Also consider status changes between e.confirmed and e.unconfirmed, because a hanging Docker
+	// engine is noticed only when a request times out. A single status change in that time does not
+	// count: it only means that the check has passed for the first time.
 	recovered := (c.Flaps > 0 && c.Since.After(e.unconfirmed)) || (c.Flaps > 1 && c.Since.After(e.confirmed))
 	return ok && (c.Check.Status == health.Critical || recovered)
 }
