@@ -16,9 +16,9 @@ import (
 type Changes struct {
 	Of    []Followed `codec:"Of"`
 	Since uint64     `codec:"Since"`
-	// Sight is the value of [Changed.Sight] from the previous result. The query is rejected if the
-	// caller's permissions or the cluster have changed since then. An empty Sight disables this
-	// test.
+	// Sight is the fingerprint of the cluster and of the caller's permissions that the previous
+	// result returned in [Changed.Sight]. The query is rejected if either has changed since then.
+	// An empty Sight disables this test.
 	Sight string `codec:"Sight"`
 }
 

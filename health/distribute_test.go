@@ -136,7 +136,9 @@ func worseGainsNothing(s *randomService, shares []Share) error {
 		worse.statuses = slices.Clone(s.statuses)
 		worse.statuses[i] = map[Status]Status{Passing: Warning, Warning: Critical, Critical: Critical}[status]
 		after := worse.shares(s.caller)[i]
-		// The failure that makes a service fail open suspends all checks, including its own.
+		// Making an instance less healthy must not raise its share. The exception is a failure that
+		// makes the service fail open, because all checks are then ignored, including the
+		// instance's own.
 		if after.Fraction > shares[i].Fraction+tolerance && after.Entry.FailOpen == shares[i].Entry.FailOpen {
 			return fmt.Errorf("instance %d gets %v while %s, and %v when worse", i, shares[i].Fraction, status, after.Fraction)
 		}

@@ -75,7 +75,8 @@ type Drain struct {
 	Target DrainTarget `codec:"Target"`
 	Reason string      `codec:"Reason"`
 	// At is when the drain was written, in Unix milliseconds. By identifies the client that wrote
-	// it.
+	// it. The history of changes has the same information, but a drain usually lasts longer than
+	// that history is kept.
 	At    int64       `codec:"At"`
 	By    mvcc.Origin `codec:"By"`
 	Index uint64      `codec:"Index"`

@@ -13,7 +13,8 @@ import (
 const TypeDrain = "drain"
 
 // The name of a drain check says whether a [Drain] or a rule of the traffic policy has drained the
-// instance.
+// instance. The preview of a policy edit needs to know that, because the edit can remove a rule,
+// but cannot end a Drain.
 const (
 	drainName       = "Drained"
 	policyDrainName = "Drained by traffic policy"
@@ -88,7 +89,8 @@ func (q *NodeChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index 
 	}
 	detail, changed := c.NodeServices(&catalog.NodeServices{Node: q.Node}, w)
 	var drains []*Check
-	// Compare the names, because the catalog query also finds a node by its ID.
+	// Check that the result is the node with the queried name, because the catalog query also finds
+	// a node by its ID.
 	if detail != nil && fold(detail.Node.Name) == fold(q.Node) {
 		for _, s := range detail.Services {
 			if t.traffic(s.Name).drained(s) {

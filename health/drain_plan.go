@@ -21,7 +21,8 @@ type SetDrain struct {
 	Target DrainTarget `codec:"Target"`
 	Reason string      `codec:"Reason"`
 	// Force allows two things that are otherwise rejected: draining a node that is not in the
-	// catalog, and draining a service's last available instance.
+	// catalog, and draining a service's last available instance, or its last instance without a
+	// warning.
 	Force bool `codec:"Force"`
 }
 
@@ -240,8 +241,9 @@ type drainCount struct {
 // change. node is the name of its node in lower case.
 func (d *drainCount) before(s *catalog.Service, node string, p *TrafficPolicy) (g grade, excluded bool) {
 	excluded = p.drains(s) || (d.withDrains[node] && d.drains.of(s) != nil)
-	// This loop only tests whether the node has a failing check. The bare name as prefix also
-	// matches longer node names, which is harmless and avoids allocating a key.
+	// Test only whether the node has any failing check. The prefix is the node's name without a
+	// separator, which avoids allocating a key. It also matches nodes with longer names, which is
+	// harmless.
 	for range d.failing.Prefix(node, nil) {
 		return gradeOf(&Entry{Checks: slices.Concat(d.owned(node, ""), d.owned(node, s.ID))}, p), excluded
 	}
@@ -303,8 +305,8 @@ func (d *drainCount) service(name string) (DrainedService, []string) {
 // usedRules collects the percentage rules of available instances.
 type usedRules struct {
 	matched []int
-	// claimed is the sum of the matched rules' percentages, in the unit of [Entry.GroupShare].
-	// others is set if an available instance matches no percentage rule.
+	// claimed is the sum of the percentages of the rules that match an available instance, in
+	// hundredths of a percent. others is set if an available instance matches no percentage rule.
 	claimed int
 	others  bool
 }

@@ -87,7 +87,8 @@ func TestDrainThatLeavesOnlyCanaries(t *testing.T) {
 }
 
 func TestDrainNamesLostTags(t *testing.T) {
-	// The first instance is drained. Each has a state and tags.
+	// Each key lists instances, each as its status followed by its tags. The test drains the first
+	// instance.
 	for instances, want := range map[string]string{
 		"passing,v2,Primary,db passing,replica,DB":         "[{web [Primary v2]}]",
 		"passing,replica passing,primary warning,replica":  "[]",
@@ -201,7 +202,8 @@ func TestPolicyPreviewKeepsDrains(t *testing.T) {
 			t.Errorf("instance %d: got weights %v and checks %v", i, e.Service.Weights, e.Checks)
 		}
 	}
-	// The warning about replaced labels needs the registered weights.
+	// Registered must restore the weights of a drained instance too, because the warning about
+	// replaced labels uses them.
 	if got := health.Registered(entries, instances)[0].Service.Weights.Passing; got != 10 {
 		t.Errorf("the drained instance has the registered weight %d, want 10", got)
 	}

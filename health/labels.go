@@ -56,10 +56,10 @@ func hasTagPrefix(tag, prefix string) bool {
 	return len(tag) >= len(prefix) && strings.EqualFold(tag[:len(prefix)], prefix)
 }
 
-// label writes each entry's weight to the metadata key and tag that the policy names, if any. The
-// labels get small weights, while the entries' own weights stay at the large scale that DNS needs.
-// Older client agents pass these labels on unchanged, and newer ones compute them again for each
-// caller.
+// label writes each entry's weight to the metadata key and tag that the policy names, if any. It
+// writes the smallest integers that give the right shares, while the entries' own weights stay at
+// the large scale that DNS needs. Older client agents pass these labels on unchanged, and newer
+// ones compute them again for each caller.
 func (p *TrafficPolicy) label(entries []Entry, c Caller) []Entry {
 	if !p.HasLabels() {
 		return entries
@@ -103,6 +103,11 @@ func (l *WeightLabels) labeled(s catalog.Service, weight string) *catalog.Servic
 //
 // The tag makes Traefik reload the weights. Traefik watches only the lists of services and of
 // checks, and ignores a new index unless the content of the list has changed too.
+//
+// Listing the weight tags themselves would not be enough: the list has one set of tags per service,
+// and moving a canary from 5% to 95% can leave that set the same. Adding a synthetic passing check
+// would make Traefik reload, but Fabio would then accept a failed instance, because it has one
+// passing check.
 func (t Table) AddWeightVersions(c catalog.Table, services catalog.ServiceTags) {
 	if t.policies.Len() == 0 {
 		return

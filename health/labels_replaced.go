@@ -76,9 +76,10 @@ func (p *TrafficPolicy) replaced(registered []Entry, own [][]string, prefix stri
 			lost = append(lost, ReplacedLabel{e.Node.Name, e.Service.ID, values[0], prefix + strconv.Itoa(int(published[i])), isWeight})
 		}
 	}
-	// Nothing is lost if the instances' own values are proportional to the published weights. The
-	// same holds if they are proportional to the registered weights: any difference then comes from
-	// the policy's rules, as the operator intends.
+	// The instances lose no information if the values that they have registered are proportional to
+	// the weights that the policy publishes. The same holds if those values are proportional to the
+	// registered weights: any difference then comes from the policy's rules, as the operator
+	// intends.
 	//
 	// Both tests need a value from every instance, because load balancers have different defaults
 	// for a missing value.

@@ -9,9 +9,10 @@ import (
 )
 
 func TestDistributeForANamedPort(t *testing.T) {
-	// An instance is described by its ID. It has the port if the ID contains "+". The ID's first
-	// letter says what it is: a stable instance, a canary with 10%, a primary with 100%, a failed
-	// primary, a last resort, or an instance in the caller's zone or another one.
+	// build creates an instance from its ID. The instance has the named port if the ID contains
+	// "+". The ID's first letter gives its role: a stable instance, a canary with 10%, a primary
+	// with 100%, a failed primary, a last resort, or an instance in the caller's zone or another
+	// one.
 	build := func(id string) Entry {
 		s := &catalog.Service{ID: id, Port: 80, Weights: catalog.Weights{Passing: 1, Warning: 1}, Locality: &catalog.Locality{Zone: "here"}}
 		if strings.Contains(id, "+") {

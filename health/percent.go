@@ -54,6 +54,9 @@ func groupsOf(shares []Share) []*group {
 // Reweigh converts the percentages of a service's policy to instance weights, for clients that
 // select an instance by [catalog.Weights] themselves. It returns entries with those weights, and
 // does not modify its argument. It ignores the caller's zone.
+//
+// The weights use the large range of SRV records. Agents send and cache results at that scale, as
+// release 0.5 also does.
 func Reweigh(entries []Entry, c Caller) []Entry {
 	if !hasGroups(entries) {
 		return entries

@@ -12,10 +12,15 @@ const shareTolerance = 0.000999
 // Publish returns entries as the HTTP API shows them to a caller. Like [Reweigh], it converts the
 // policy's percentages to weights, but it uses the smallest integers that do so. It also updates
 // the [WeightLabels] to match. It does not modify its argument.
+//
+// An agent calls Publish for each HTTP request, after the request's filter has selected the
+// instances. For a change stream, the server calls it instead: an event has only one instance, but
+// the weights depend on all of them.
 func Publish(entries []Entry, c Caller) []Entry {
 	entries = reweighSmall(entries, c)
-	// Label all entries if any has labels, so that all labels use the same scale. The entries can
-	// differ when a client agent has added cached instances that the servers have lost.
+	// If any entry has weight labels, write them for all entries, so that all labels use the same
+	// scale. Some entries can lack labels when a client agent has added cached instances that the
+	// servers have lost.
 	if i := slices.IndexFunc(entries, func(e Entry) bool { return e.Labels != nil }); i >= 0 {
 		entries = slices.Clone(entries)
 		entries[i].Labels.write(entries, entries, c)
@@ -33,8 +38,8 @@ func reweighSmall(entries []Entry, c Caller) []Entry {
 	}
 	scale, out := smallestScale(fractions), slices.Clone(entries)
 	for i := range out {
-		// A group that gets no traffic is missing from factors. Its factor is then zero, which
-		// gives the smallest positive weights.
+		// If the instance's group gets no traffic, factors has no entry for it. The factor is then
+		// zero, and multiply gives the instance the smallest positive weight.
 		if e := &out[i]; !e.Drained() && e.weights().Passing > 0 {
 			e.setWeights(multiply(e.weights(), factors[e.Group]*scale))
 		}

@@ -114,8 +114,8 @@ func hideInstances(nodes []NodeSummary, allNodes bool, seesService func(name str
 		seesFirst := seesService == nil || seesService(s.summary.Name)
 		hidden := func(i talliedInstance) bool {
 			sees := seesFirst
-			// This instance spells the service name in another letter case, so ACLs must be checked
-			// for its spelling.
+			// This instance has registered the service's name in another letter case than the
+			// summary shows. Check the ACLs for the instance's own spelling.
 			if seesService != nil && i.service.Name != s.summary.Name {
 				sees = seesService(i.service.Name)
 			}

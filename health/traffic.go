@@ -11,6 +11,10 @@ import (
 
 // Traffic is the combined effect of the drains and of one service's [TrafficPolicy], in one version
 // of the state. The zero value has no effect. Two values that compare equal have the same effect.
+//
+// One change can affect all instances, for example if a failed check makes the service fail open. A
+// change stream therefore compares the Traffic before and after each log entry, and treats every
+// instance as possibly changed if the two differ.
 type Traffic struct {
 	policy   *TrafficPolicy
 	drains   drainSet
@@ -54,7 +58,8 @@ func (t Table) trafficWithFailOpen(c catalog.Table, service string) Traffic {
 
 // traffic returns a Traffic that holds only the service's policy and the drains. It does not read
 // the service's instances, so it cannot tell whether too few of them are healthy, and leaves
-// failOpen false. Use [Table.trafficWithFailOpen] if that field is needed.
+// failOpen false. Use [Table.trafficWithFailOpen] if that field is needed. A cluster without
+// policies and drains pays only for the test that both tables are empty.
 func (t Table) traffic(service string) (traffic Traffic) {
 	if t.policies.Len() > 0 {
 		traffic.policy, _ = t.policies.Get(fold(service), nil)
@@ -80,6 +85,10 @@ func (t Traffic) applyToAll(entries []Entry) []Entry {
 // withFailOpen returns a copy of t that records whether the service fails open, which it does if
 // too few of its instances are healthy. entries must hold all instances of the service, without the
 // policy applied. t.policy must not be nil.
+//
+// The decision is made on each read and never stored, so applying a log entry needs no extra work.
+// Blocking queries still notice a new decision, because it depends only on rows that they already
+// watch. The cost is a second join of the instances with their checks.
 func (t Traffic) withFailOpen(entries []Entry) Traffic {
 	counted, healthy, onFailedNodes := 0, 0, 0
 	for i := range entries {
@@ -111,11 +120,16 @@ func (t Table) CountFailingOpen(c catalog.Table) int {
 
 // Apply applies the policy and the drains to an entry that was built from stored rows. It replaces
 // those rows with copies where necessary, and never modifies them.
+//
+// It handles both a [Drain] and a rule with weight 0, so every read that respects one respects the
+// other. A drained instance looks the same in both cases, so client agents from before the
+// introduction of Drain handle it correctly.
 func (t Traffic) Apply(e *Entry) {
 	stored, drain := e.Service, t.drains.of(e.Service)
 	switch at := t.policy.Match(stored); {
 	case drain != nil || e.Drained():
-		// An entry is already marked as drained if it comes from [TrafficPolicy.Preview].
+		// Give a drained instance weight 0. An entry that comes from [TrafficPolicy.Preview] may
+		// already be marked as drained.
 		e.setWeights(catalog.Weights{})
 	case at < 0:
 	case t.policy.Weights[at].Percent > 0:

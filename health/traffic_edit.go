@@ -79,6 +79,11 @@ func Registered(entries []Entry, instances []*catalog.Instance) []Entry {
 
 // Preview returns the entries that [Table.Service] would return if p were the service's policy.
 // registered must come from [Registered].
+//
+// The agent that receives a request for a preview builds registered from three queries that older
+// servers also support, so previews work during an upgrade. Those queries may read different
+// versions of the state. When the edit is stored later, a check-and-set detects a change of the
+// policy, but not of the instances.
 func (p *TrafficPolicy) Preview(registered []Entry) []Entry {
 	entries := slices.Clone(registered)
 	for i := range entries {

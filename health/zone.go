@@ -37,7 +37,9 @@ func (z *zoneShares) fraction(s *Share, total float64) float64 {
 }
 
 // preferZone applies a service's zone preference for a caller in the given zone. All shares must
-// have positive weights.
+// have positive weights. The preference does not apply if the caller has no zone, its zone has no
+// available instance, an available instance has no zone, or the service fails open. With percentage
+// rules, it applies within each group of instances.
 //
 // The caller's zone keeps as much traffic as it can without overloading its instances by more than
 // [Entry.MaxOverloadPercent], assuming that every zone sends the same amount of traffic. The rest

@@ -39,8 +39,8 @@ func causeOf(err error) cause {
 	for errors.Unwrap(err) != nil {
 		err = errors.Unwrap(err)
 	}
-	// These errors have the same type as every errors.New value, so only their message identifies
-	// them.
+	// These errors have no type of their own, so classify them by their message. Their type is
+	// shared with every other error that errors.New returns.
 	if err == io.EOF || err == http.ErrSchemeMismatch {
 		return cause(err.Error())
 	}

@@ -126,7 +126,8 @@ func TestChangesOfCause(t *testing.T) {
 	for _, c := range []struct {
 		about   string
 		initial health.Status
-		// One letter per run, ten seconds apart. Digits are passing, and letters are causes of a critical result.
+		// runs has one character for each run of the check, ten seconds apart. A digit is a passing
+		// run, and a letter is a critical run with that cause.
 		runs, announced string
 	}{
 		{"one cause", "", "aaa", "---"},

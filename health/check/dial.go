@@ -141,15 +141,16 @@ type guardedTransport struct {
 func (t guardedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	d := dialerOf(r.Context())
 	d.redirected = urlHostPort(r.URL) != t.origin
-	// An error is ignored here, because Transport.RoundTrip reports it.
+	// Ignore an error from the proxy lookup. Transport.RoundTrip repeats the lookup, and reports
+	// the error.
 	if proxy, _ := t.Proxy(r); proxy != nil {
 		for _, target := range proxiedTargets(r, proxy) {
 			if err := d.permitProxied(r.Context(), target); err != nil {
 				return nil, err
 			}
 		}
-		// The connection now goes to the proxy, which needs no permission because the operator
-		// configured it.
+		// The connection goes to the proxy instead of the target. Do not check the proxy's address
+		// against Options.Permit, because the operator has configured it.
 		d.permit = nil
 		d.ports = nil // do not watch the proxy's port: it is not the target
 	}

@@ -161,8 +161,8 @@ func FuzzDockerFrames(f *testing.F) {
 
 // dockerLog is a fake engine that records the requested paths. All commands succeed.
 type dockerLog struct {
-	version string // that it names in its answer to a ping
-	ping    int    // the status of that answer
+	version string // the API version in the engine's response to a ping
+	ping    int    // the HTTP status of that response
 
 	mu    sync.Mutex
 	asked []string
@@ -317,8 +317,8 @@ func TestDockerHost(t *testing.T) {
 	for _, c := range []struct {
 		env   env
 		base  string
-		trust string // whom the client trusts
-		shows bool   // whether it shows a certificate
+		trust string // the CA that the client trusts
+		shows bool   // whether the client presents a certificate
 		fault string
 	}{
 		{env{}, "http://docker", plain, false, ""},

@@ -39,8 +39,8 @@ func (c *h2PingChecker) check(ctx context.Context) result {
 	defer interruptOnDone(ctx, conn)()
 	err = ping(conn)
 	if secure, ok := conn.(*tls.Conn); ok && err != nil {
-		// The protocol is checked only after an error, because some servers support
-		// HTTP/2 without ALPN.
+		// Look at the negotiated protocol only after the ping has failed, to explain the failure.
+		// Some servers support HTTP/2 without announcing it through ALPN.
 		if got := secure.ConnectionState().NegotiatedProtocol; got != http2.NextProtoTLS {
 			err = fmt.Errorf("the peer negotiated %q over TLS, not %q: %w", got, http2.NextProtoTLS, err)
 		}

@@ -53,7 +53,7 @@ func TestURLPasswordIsNeverShown(t *testing.T) {
 		"http:/user:QQ@host":        "must begin with http://",
 		" http://user:QQ@host":      "must begin with http://",
 		"ftp://user:Q Q@host":       "must begin with http://",
-		// These have no password.
+		// These URLs have no password, although they contain an @.
 		"http://10.0.0.1:80/?to=a@b":  `"http://10.0.0.1:80/?to=a@b"`,
 		"http://localhost:80/?to=a@b": `"http://localhost:80/?to=a@b"`,
 		"http://web.test:80/?to=a@b":  `"http://web.test:80/?to=a@b": lookup web.test`,

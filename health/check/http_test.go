@@ -34,8 +34,8 @@ func run(t testing.TB, c checker, limit time.Duration) (health.Status, string) {
 const (
 	// plenty is a time limit for operations that must complete.
 	plenty = 20 * time.Second
-	// enough is the time in which even a busy machine reaches the point where a peer
-	// or a script hangs.
+	// enough is a time within which, even on a busy machine, a check reaches the point at which its
+	// peer or script hangs.
 	enough = 2 * time.Second
 )
 
@@ -69,7 +69,7 @@ func TestHTTPAnswers(t *testing.T) {
 		about  string
 		check  Definition // HTTP is the path
 		status health.Status
-		output string // of the server's URL, $U stands
+		output string // $U stands for the server's URL
 	}{
 		{"200", Definition{HTTP: "/status/200"}, "passing", "HTTP GET $U/status/200: 200 OK Output: said 200"},
 		{"299", Definition{HTTP: "/status/299"}, "passing", "HTTP GET $U/status/299: 299 status code 299 Output: said 299"},

@@ -120,7 +120,7 @@ func TestUDP(t *testing.T) {
 	const wait = 200 * time.Millisecond
 	for _, c := range []struct {
 		about, address string
-		full           bool // takes all the time that it has
+		full           bool // the run lasts until its timeout
 		status         health.Status
 		part           string
 	}{
@@ -182,7 +182,7 @@ func TestGRPC(t *testing.T) {
 	state.SetServingStatus("down", grpc_health_v1.HealthCheckResponse_NOT_SERVING)
 	plain := serveGRPC(t, listenTCP(t), state)
 	secure := serveGRPC(t, listenTCP(t), state, grpc.Creds(credentials.NewServerTLSFromCert(&authority.TLS.Certificates[0])))
-	// This server does not negotiate a protocol, as older servers do.
+	// This TLS server does not negotiate a protocol through ALPN, like many older servers.
 	mute := serveGRPC(t, tls.NewListener(listenTCP(t), &tls.Config{Certificates: authority.TLS.Certificates}), state)
 	healthless := serveGRPC(t, listenTCP(t), nil)
 	for _, c := range []struct {
@@ -382,7 +382,7 @@ func TestUnitStates(t *testing.T) {
 		{"not-found", "inactive", "dead", "0", "critical", "does not exist"},
 		{"bad-setting", "inactive", "dead", "", "critical", "cannot load its unit file (bad-setting)"},
 		{"error", "failed", "failed", "", "critical", "cannot load its unit file (error)"},
-		{"loaded", "sleeping", "deep", "0", "warning", "is sleeping (deep)"}, // no state that we know
+		{"loaded", "sleeping", "deep", "0", "warning", "is sleeping (deep)"}, // an unknown state
 		{"", "", "", "", "critical", "has an unknown state"},
 	} {
 		unit := map[string]string{"LoadState": c.load, "ActiveState": c.active, "SubState": c.sub, "NRestarts": c.restarts}

@@ -63,8 +63,8 @@ func TestManyChecks(t *testing.T) {
 			p.stop()
 		}
 		for i, n := range runs {
-			// The last run of a check that started late can be due shortly after the
-			// end.
+			// Allow one run fewer than expected. If a check has started late, its last run can be
+			// due shortly after the test ends.
 			if want := int(span / interval); i%100 == 0 && n != 1 || i%100 != 0 && (n < want-1 || n > want) {
 				t.Errorf("check %d ran %d times", i, n)
 			}
@@ -132,7 +132,7 @@ func TestNothingLeaks(t *testing.T) {
 		for _, d := range good {
 			var workers sync.WaitGroup
 			for range 4 {
-				c, err := newChecker(&d, nil, 4096) // which runs once at a time
+				c, err := newChecker(&d, nil, 4096) // a checker's runs must not overlap
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -202,6 +202,6 @@ func TestRan(t *testing.T) {
 	}
 }
 
-func init() { // gRPC's own log would fill that of a test
+func init() { // silence gRPC's own log, which would flood the test's output
 	os.Setenv("GRPC_GO_LOG_SEVERITY_LEVEL", "none")
 }

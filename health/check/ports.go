@@ -59,12 +59,13 @@ type portFollower struct {
 
 	// The poller's lock guards the remaining fields.
 	pending PortChange // the changes reported since the last run began
-	// reopened is set if the target may have just restarted. If the next run fails, quick retries
-	// follow.
+	// reopened is set if a change of the port suggests that the target has just restarted. If the
+	// next run fails, the check is retried sooner than its interval.
 	reopened bool
-	// afterClose and afterOpen limit the rate of early runs after the port closes and opens. They
-	// are separate so that, in a crash loop, the early runs that would return the instance to
-	// discovery run out before those that remove it.
+	// afterClose limits the rate of the extra runs that follow a closing of the port, and afterOpen
+	// those that follow an opening. The limits are separate for the sake of a target in a crash
+	// loop: the runs that would return it to discovery are used up first, so the runs that take it
+	// out are still available.
 	afterClose, afterOpen *rate.Limiter
 }
 
@@ -87,9 +88,9 @@ func newPortFollower(d *Definition, o *Options) *portFollower {
 		afterClose: rate.NewLimiter(rate.Every(closeRunInterval), closeRunBurst),
 		afterOpen:  rate.NewLimiter(rate.Every(openRunInterval), openRunBurst),
 	}
-	// Watch the port before the first run only if one failure makes the check critical anyway. The
-	// first run ignores the failure thresholds, so a brief restart of the target must not trigger
-	// it.
+	// Watch the port before the check's first run only if a single failure makes the check critical
+	// anyway. The first run ignores the failure thresholds. If a brief restart of the target
+	// triggered that run, the check would become critical despite them.
 	if d.FailuresBeforeCritical <= 1 {
 		f.dialed = d.knownAddrs()
 	}
@@ -173,9 +174,9 @@ func (p *poller) followPort() {
 	switch {
 	case change.Closed && !failed:
 		limit = f.afterClose
-	// Do not run early while the check is still passing because the thresholds hide its failures. A
-	// success could not improve the status, and a target that starts slowly would get another
-	// failure counted.
+	// The port has opened. Run early only if the check's status shows its failures. While the
+	// thresholds still keep the check passing, a success could not improve the status, and a target
+	// that starts slowly would get another failure counted.
 	case change.Opened && failed && p.results.status != health.Passing:
 		limit = f.afterOpen
 	default:

@@ -24,8 +24,8 @@ import (
 type fakePorts struct {
 	mu      sync.Mutex
 	active  int
-	ups     int              // watches with isUp
-	targets []netip.AddrPort // of the latest watch
+	ups     int              // number of watches that were started with isUp
+	targets []netip.AddrPort // the targets of the latest watch
 	changed func(PortChange)
 }
 
@@ -64,12 +64,12 @@ type portStory struct {
 
 	stateMu sync.Mutex
 	ready   bool
-	latency time.Duration // of a response, after it was decided
+	latency time.Duration // delay of a response, after its outcome was decided
 	portResults
 }
 
 type portResults struct {
-	runs     []string // their times
+	runs     []string // the times of the runs
 	statuses []string // the changes, with their times
 	status   health.Status
 }

@@ -122,7 +122,8 @@ func TestCheckProbesWhereItHasSucceeded(t *testing.T) {
 			c.change("192.0.2.2:80", PortChange{Opened: true})
 			c.expect(t, 0, "passing 192.0.2.2:80")
 
-			// Only a name is retried without an opening.
+			// The target moves to another address without a report that a port has opened. Only a
+			// check with a host name is retried early in that case.
 			c.change("", PortChange{Closed: true})
 			c.set(func() { c.address = "192.0.2.3:80" })
 			c.expect(t, firstRetry, afterMove)

@@ -12,7 +12,8 @@ import (
 )
 
 func TestStreakFinding(t *testing.T) {
-	// The runs begin at 0, 1, 2 and so on. Those after 1 are fresh.
+	// In each case, the runs begin at the times 0, 1, 2 and so on. Only the runs that began after
+	// time 1 count.
 	for _, c := range []struct {
 		runs   string
 		needed int

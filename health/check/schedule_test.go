@@ -108,7 +108,7 @@ func TestThresholds(t *testing.T) {
 	for _, c := range []struct {
 		about                      string
 		passing, warning, critical int
-		results, published         string // one letter a run: p, w, c; "-" keeps
+		results, published         string // one letter per run: p, w or c; "-" means nothing is published
 	}{
 		{"every result at once", 0, 0, 0, "pcwpc", "pcwpc"},
 		{"the first failure counts", 0, 0, 4, "cpcccc", "cp---c"},

@@ -63,8 +63,8 @@ func (t *ttl) expire(generation int) {
 	}
 	t.expires = time.Time{}
 	last := t.last
-	// The last output is the hint of an earlier expiry, which may be about another definition. Do
-	// not repeat it.
+	// The last output is the advice about time units that an earlier expiry has added. Do not quote
+	// it, because the check's definition may have been corrected since.
 	if strings.HasSuffix(last, UnitAdvice) {
 		last = ""
 	}

@@ -27,7 +27,7 @@ type queueKey struct {
 	ofNode bool
 }
 
-// sharedTarget is the target of one or more checks.
+// sharedTarget coordinates the first runs of the checks that connect to one target.
 type sharedTarget struct {
 	checks int           // number of checks with this target; guarded by Turns.mu
 	turn   chan struct{} // semaphore that is held during a first run

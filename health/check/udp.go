@@ -63,8 +63,9 @@ func (c *udpChecker) send(ctx context.Context, address string) result {
 	}
 	// Ignore EMSGSIZE, which Windows returns if the reply is longer than the buffer.
 	if _, err := conn.Read(make([]byte, MaxUDPRead)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errno.Is(err, syscall.EMSGSIZE) {
-		// This failure is not marked as unreachable, so it needs no confirmation. It cannot be
-		// caused by this host being cut off, because the lack of a reply counts as a success.
+		// Do not mark this failure as unreachable, which would make other servers confirm it. A UDP
+		// check counts a missing reply as a success, so the failure cannot be caused by this host
+		// being cut off from the network.
 		return errorResult(err, c.limit)
 	}
 	return result{status: health.Passing, output: fmt.Sprintf("UDP connect %s: Success", c.address)}

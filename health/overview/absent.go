@@ -46,12 +46,12 @@ func (all *Removals) Remember(list []Removal) {
 		case r.Tag != "":
 			all.byTag.add(r)
 		case r.Time > known.Time && (ok || len(all.byService) <= 2*maxRemovals):
-			// The map may exceed its limit by one entry, which makes the next call of Note evict
-			// old removals.
+			// Add the removal even if the map then exceeds its limit by one entry. The next call of
+			// Note evicts old removals.
 			all.add(r)
 		case r.Time == known.Time && r.Failed && ok:
-			// Both servers know this removal, but only the other server saw the crash loop begin,
-			// and knows that the instance failed.
+			// This server already knows the removal, but did not see the crash loop begin. Adopt
+			// the other server's knowledge that the instance had failed.
 			known.Lost, known.Failed = true, true
 			all.add(known)
 		}
@@ -165,9 +165,9 @@ func Unintended(all []Removal, t health.Table) []Removal {
 		if !IsIntended(t, r.Service, r.Tag) {
 			return false
 		}
-		// Keep the removal of a failed instance if the policy also has a rule that assigns traffic.
-		// Weight 0 for the whole service may then be meant to exclude only the instances that the
-		// other rule does not match.
+		// Still report the removal of a failed instance if the policy also has a rule that assigns
+		// traffic. In such a policy, weight 0 for the whole service may be meant to exclude only
+		// the instances that the other rule does not match.
 		policy, _ := t.TrafficPolicy(r.Service, nil)
 		return !r.Failed || r.Tag != "" || !slices.ContainsFunc(policy.Weights, func(w health.WeightRule) bool { return !w.Drains() })
 	})

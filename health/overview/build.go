@@ -174,8 +174,8 @@ func trueFirst(a, b bool) int {
 
 func fold(name string) string { return strings.ToLower(name) }
 
-// place identifies an instance or a check by its lowercase node name and its ID. With an empty ID,
-// it identifies the node itself.
+// place identifies an instance or a check, by the name of its node in lower case and by its ID.
+// With an empty ID, it identifies the node itself.
 type place struct{ node, id string }
 
 func placeOf(node, id string) place { return place{fold(node), id} }

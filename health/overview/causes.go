@@ -52,8 +52,8 @@ type reason struct {
 	class
 	check *health.Check
 	drain *health.Drain
-	// fails is set if the instance is out of service on purpose, but also has a failing check. It
-	// is that check.
+	// fails is a failing check of an instance that is also out of service on purpose, for example
+	// because it is drained. It is nil otherwise.
 	fails *health.Check
 }
 
@@ -129,7 +129,8 @@ type causeKey struct {
 	label string
 	// starting is set if the instances are still waiting for their first check result.
 	starting bool
-	// unknownStatus is the result of [reason.unknownStatus].
+	// unknownStatus is the status of the check if that is not passing, warning or critical.
+	// Otherwise it is empty.
 	unknownStatus string
 }
 
@@ -154,7 +155,7 @@ type cause struct {
 	// services lists the keys of affected in the order in which they were added, which puts the
 	// worst affected service first.
 	services []*Service
-	// mixed is set if the checks have different names.
+	// mixed is set if the failing checks of this cause do not all have the same name.
 	mixed bool
 	// unknownStatus is the status of the checks if it is unknown, and otherwise empty.
 	unknownStatus string
@@ -164,8 +165,8 @@ type cause struct {
 	failed  *health.Check
 	// restarts is set if the instances' service is in a crash loop.
 	restarts bool
-	// undated counts the checks and instances of this cause for which the start of the problem has
-	// not yet been found in the history.
+	// undated counts the checks and instances of this cause whose problem has no start time yet,
+	// because the search of the history has not found the change that began it.
 	undated int
 	// due is the earliest time at which the first check result of a starting instance becomes
 	// overdue. It is zero unless the instances are starting.
@@ -180,8 +181,8 @@ func (c *cause) began(at int64) {
 type causes struct {
 	all   []*cause
 	byKey map[causeKey]*cause
-	// checks and drained hold the problems whose start time has yet to be found in the history,
-	// each with its cause. checks has the checks that do not pass. drained has the instances to
+	// checks and drained map the problems whose start time has yet to be found in the history to
+	// their causes. checks holds the checks that are not passing. drained holds the instances to
 	// which a traffic policy gives weight 0, by service.
 	checks  map[place]*cause
 	drained map[string]map[place]*cause

@@ -31,7 +31,7 @@ type change struct {
 	newest, oldest int64
 	events         int
 	targets        map[place]bool
-	// mixed is set if the checks have different names.
+	// mixed is set if the checks in the merged events do not all have the same name.
 	mixed bool
 }
 
@@ -41,8 +41,8 @@ type changes struct {
 	src   Source
 	limit int
 	all   []*change
-	// open holds the oldest change so far for each key. Events arrive newest first, so the next
-	// event can only be merged into that change.
+	// open holds, for each key, the oldest [change] that has been built so far. Events arrive
+	// newest first, so that is the only change into which the next event can be merged.
 	open map[changeKey]*change
 }
 

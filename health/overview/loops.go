@@ -68,7 +68,8 @@ func (all *CrashLoops) add(service string, at int64) {
 		all.byService = map[string]crashLoop{}
 	}
 	if !known && len(all.byService) == maxRemovals {
-		// Evict an arbitrary service. If its crash loop continues, it is soon recorded again.
+		// The map is full, so evict an arbitrary service. If that service's crash loop continues,
+		// it is soon recorded again.
 		for other := range all.byService {
 			delete(all.byService, other)
 			break

@@ -23,7 +23,8 @@ func TestCrashLoops(t *testing.T) {
 		"reports": {Before: of(passing, "web"), After: of(passing, "web")},
 	}
 	stored := after(register("web", "a", fresh), register("db", "a", failed)).Health
-	// The last event of each history is the registration in question. The numbers are seconds.
+	// Each key is a list of events, each with its time in seconds. The test asks whether the
+	// registration in the last event continues a crash loop.
 	for history, want := range map[string]bool{
 		"100 starts":                                                             false,
 		"100 aborts, 200 starts":                                                 false,

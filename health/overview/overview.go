@@ -154,7 +154,7 @@ type Cause struct {
 	// start of the retained history.
 	Since  int64 `codec:"Since"`
 	Latest int64 `codec:"Latest"`
-	// Instances counts the affected instances, including Canaries.
+	// Instances counts the affected instances. Canaries counts those among them that are canaries.
 	Instances int `codec:"Instances"`
 	Canaries  int `codec:"Canaries"`
 	// NodeCount and ServiceCount are the numbers of affected nodes and services. Nodes and Services

@@ -8,13 +8,14 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// Start counts the instances of a service that await their first check result.
+// Start describes the instances of one service that are starting, which means that they await their
+// first check result.
 type Start struct {
 	Instances int `codec:"Instances"`
 	// Due is the earliest time at which the first check result of one of these instances becomes
 	// overdue.
 	Due int64 `codec:"Due"`
-	// Only is set if the service has no other instances.
+	// Only is set if all instances of the service are starting.
 	Only bool `codec:"Only"`
 	// Cause is the index of these instances' cause in [Report.Causes]. It can be out of range,
 	// because that list is truncated.

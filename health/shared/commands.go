@@ -17,14 +17,17 @@ type Register struct {
 	Replace bool `codec:"Replace"`
 	// ResetIfMoved applies if another process has registered the same instance ID before; see
 	// [SameInstance]. It removes that earlier instance's checks and maintenance mode first, so that
-	// the new instance does not inherit them.
+	// the new instance does not inherit them. The state machine makes the comparison itself, so
+	// that no other registration can come between it and the reset. Log entries of earlier releases
+	// lack the flag, so replaying them resets nothing.
 	ResetIfMoved bool `codec:"ResetIfMoved,omitempty"`
 
 	// Owner is the name of the service that had the instance ID when the leader authorized the
 	// caller, or empty. The command fails if yet another service has taken the ID since. The leader
 	// sets Owner and Restart.
 	Owner string `codec:"Owner"`
-	// Restart makes the command restart the timers of checks whose definitions are unchanged, too.
+	// Restart makes the command restart the timers of all of its checks, even of those whose
+	// definitions are unchanged.
 	Restart bool `codec:"Restart"`
 }
 

@@ -126,8 +126,8 @@ type Check struct {
 	// index of the row's last change.
 	Defined     uint64 `codec:"Defined"`
 	ModifyIndex uint64 `codec:"ModifyIndex"`
-	// HasResult is set if the check's status comes from a run or a TTL update, and not from the
-	// registration or a TTL expiry.
+	// HasResult is set if the check's status comes from a run of the check or from a TTL update. It
+	// is false if the status is still the initial one, or was set by the expiry of the TTL.
 	HasResult bool `codec:"HasResult"`
 	// TakenBy is the ID of a member that has taken over the check, because it could reach the
 	// target when the assigned member could not. It is usually empty.

@@ -18,7 +18,8 @@ func TestRunner(t *testing.T) {
 			t.Fatalf("%s must stay with the member that took it over, while that is a member", c.ID)
 		}
 	}
-	// The exact counts are fixed, because servers of different releases must agree.
+	// Compare the exact number of checks per member, because servers of different releases must
+	// assign each check to the same member.
 	if got, want := fmt.Sprint(counts), "map[a:1030 b:977 c:993]"; got != want {
 		t.Errorf("got the shares %s, want %s", got, want)
 	}

@@ -16,7 +16,8 @@ type Evidence struct {
 	// Held is the number of instances that the agent serves from its cache because the servers have
 	// lost them.
 	Held int
-	// Restricted and the next fields have the same meaning as the fields of [overview.Report].
+	// Restricted and the fields that follow it are copied from the fields with the same names in
+	// [overview.Report].
 	Restricted       bool
 	Servers, Clients overview.Agents
 	Totals           overview.Totals
@@ -51,9 +52,9 @@ type Cause struct {
 	Severity             Level
 	Check, Kind, Summary string
 	Nodes, Services      []string
-	// Urgent is set if the fault needs its own entry in the verdict: it is not deliberate, and the
-	// catalog did not already show it during the examination. Deliberate is set for a warning that
-	// an intentional setting can explain.
+	// Urgent is set if the fault must be listed in the verdict. That is the case unless the fault
+	// is deliberate, or the catalog's overview already shows it. Deliberate is set for a warning
+	// that an intentional setting can explain.
 	Urgent, Deliberate bool
 }
 

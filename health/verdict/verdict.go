@@ -139,8 +139,8 @@ func (e *Evidence) faults() (faults []Entry, accepted int) {
 			accepted++
 		case c.Kind == noLeader && !e.KnownLeader:
 		case c.Urgent, e.Diagnosis.Verdict == nil && c.Severity == Error && c.Check != "service":
-			// Release 0.7 marks no fault as urgent, so its errors count as urgent, except those
-			// about services.
+			// An examination by release 0.7 marks no fault as urgent. Treat its errors as urgent
+			// anyway, except for those about services.
 			faults = append(faults, Entry{Level: c.Severity, Kind: c.Kind, Text: c.Summary, Examined: true, Nodes: c.Nodes, Services: c.Services})
 		}
 	}
