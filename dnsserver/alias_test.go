@@ -60,7 +60,8 @@ func TestAliasStandsAlone(t *testing.T) {
 		noData("tagged.service.consul", "AAAA"), // not the host name of its node
 		{ask: "sick.service.consul", qtype: "AAAA", answer: []string{"sick.service.consul. 0 IN CNAME api.example.com."}},
 
-		// The reply includes the address of the asked family for the target.
+		// If the alias's target has both address families, the reply includes its address of the
+		// queried family.
 		{ask: "todual.service.consul", qtype: "A", answer: []string{
 			"todual.service.consul. 0 IN CNAME dual.service.consul.", "dual.service.consul. 0 IN A 10.0.0.5"}},
 		{ask: "todual.service.consul", qtype: "AAAA", answer: []string{

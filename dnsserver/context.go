@@ -16,8 +16,8 @@ type queryContext struct {
 	deadline time.Time
 	// client is the address that the query came from.
 	client netip.Addr
-	// earlier is nil unless the query was postponed. It then holds the lookup result of the first
-	// attempt, if there was one.
+	// earlier is nil unless the goroutine that read this UDP query has passed it to a worker. It
+	// then holds the catalog result that the reading goroutine had already found, if any.
 	earlier *lookupResult
 
 	mu     sync.Mutex
@@ -30,7 +30,7 @@ func newQueryContext(parent context.Context, timeout time.Duration, client netip
 	return &queryContext{Context: parent, deadline: time.Now().Add(timeout), client: client}
 }
 
-// clientKey is the key of the client's address.
+// clientKey is the context key under which the client's address is stored.
 type clientKey struct{}
 
 // clientOf returns the address of the client whose query has the context, or an invalid address.

@@ -20,7 +20,7 @@ type otherServer struct {
 	address netip.AddrPort
 	asked   atomic.Int32
 	fails   atomic.Bool
-	silent  sync.RWMutex // locked while it does not answer
+	silent  sync.RWMutex // locked while the server must not answer
 	// before, if it is set, is called with the name before each answer.
 	before atomic.Pointer[func(name string)]
 	// hidden is how many of the last records do not exist yet. If it is positive, replies have a negative TTL of an hour.

@@ -14,12 +14,13 @@ import (
 // if the target is the name of a node that has both an IPv4 and an IPv6 address.
 type secondGlue struct {
 	rr dns.RR
-	// answer is the position of the first answer that has this target.
+	// answer is the position in the answer section of the first SRV record whose target has this
+	// address.
 	answer int
 }
 
-// secondAddress returns the address that an instance takes from its node in the other family than
-// first. It returns the zero value if there is none.
+// secondAddress returns the other address of a dual-stack instance that uses its node's addresses:
+// the IPv6 address if first is IPv4, and the reverse. It returns the zero value if there is none.
 func (q *query) secondAddress(e *health.Entry, first netip.Addr) netip.Addr {
 	other := dns.TypeA
 	if first.Is4() {
@@ -31,8 +32,9 @@ func (q *query) secondAddress(e *health.Entry, first netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// noteSecondGlue records the second address of the target of the SRV record that is added next. It
-// does nothing if ip is the zero value, or if target encodes an address instead of naming a node.
+// noteSecondGlue remembers ip as the second address of target, which is the target of the SRV
+// record that is added next. [addSecondGlue] later adds it to the reply. noteSecondGlue does
+// nothing if ip is the zero value, or if target encodes an address instead of naming a node.
 func (q *query) noteSecondGlue(target string, ip netip.Addr, ttl uint32) {
 	if !ip.IsValid() || !strings.HasSuffix(target, q.nodeSuffix) {
 		return

@@ -2,12 +2,13 @@ package dnsserver
 
 import "strings"
 
-// portSuffix ends the two labels that select a named port, as in web.service.grpc.port.
+// portSuffix is the last of the two labels that select a named port, as in web.service.grpc.port.
 const portSuffix = ".port"
 
-// canExist reports whether a name that was parsed without regard to ports has a form that can have
-// records. Such a name never selects a port. For example, web.service.node.port is a node in the
-// datacenter "port", so selecting a port named "node" needs the datacenter in the name.
+// canExist reports whether n, which was parsed as an ordinary name without a named port, has a form
+// that can have records. If so, that reading takes precedence, and the name selects no port. For
+// example, web.service.node.port is a node in the datacenter "port". To select a port named "node",
+// a client must add the datacenter to the name.
 func (n name) canExist() bool {
 	if n.kind == addressName {
 		return parseAddressLabel(n.labels).IsValid()
@@ -16,8 +17,9 @@ func (n name) canExist() bool {
 	return valid && n.kind != unknownName
 }
 
-// parsePortName is like [parseName] for the name of a service or a prepared query that has the
-// labels PORT.port before its locality. It returns false for any other name.
+// parsePortName is like [parseName], but for a name that selects a named port of a service or
+// prepared query, such as web.service.grpc.port. A datacenter may follow the label "port". It
+// returns false for any other name.
 func parsePortName(local string, services bool) (name, bool) {
 	for end := len(local); end > 0; end = lastLabel(local[:end]) - 1 {
 		before, found := strings.CutSuffix(local[:end], portSuffix)

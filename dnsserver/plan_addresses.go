@@ -27,8 +27,9 @@ func (q *query) kindsOf(shares []health.Share) (has addressKinds) {
 	return has
 }
 
-// planAddresses sets one candidate for each distinct address of the queried family. The kind of an
-// active instance's address never gives its traffic to a standby; see [health.Distribution.Narrow].
+// planAddresses fills in the candidates of p for an address query: one for each distinct address of
+// the queried family. If the instances that get traffic have no such address, standbys do not
+// replace them; see [health.Distribution.Narrow].
 //
 // It selects host names, which are answered with a CNAME record, only if no active instance has an
 // IP address of either family. Resolvers cache a CNAME for all query types, so it would hide the IP
@@ -41,9 +42,9 @@ func (q *query) planAddresses(p *plan, entries []health.Entry, caller health.Cal
 	if !p.aliases && !wantsIP {
 		return
 	}
-	// Select host names only if the queried family also has IP addresses. Otherwise the host names
-	// would be the only answers for this family, and dual-stack clients would send them all their
-	// traffic.
+	// For a weighted name, include instances with host names only if some instance also has an IP
+	// address of the queried family. Otherwise the host names would be the only answers for this
+	// family, and dual-stack clients would send them all their traffic.
 	drawsHosts := weighted && (active.host || standbys.host) && active.family
 	p.hosts = p.aliases || drawsHosts
 	reached := all.Narrow(entries, caller, func(e *health.Entry) bool {

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/cache"
 )
 
-// A second query arrives before the first has finished storing its plan.
+// A service's plan must be computed only once for each change, even if a second query arrives
+// before the first has finished storing its plan.
 func TestPlanIsComputedOnceForEachChange(t *testing.T) {
 	const planBytes = 1 << 20
 	lookup, pool := newMemoryCatalog(), cache.NewPool(func() int64 { return 1 << 30 }, func() bool { return false })

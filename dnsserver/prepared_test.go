@@ -67,7 +67,8 @@ func TestPreparedQueries(t *testing.T) {
 		}
 	}
 
-	// The nearest comes first, to the client as his resolver or his packet tells who he is.
+	// The instance that is nearest to the client comes first. The client is identified by the EDNS
+	// client subnet, or else by the source address of its packet.
 	told := question("near.query.consul", "A")
 	told.SetEdns0(1232, false)
 	told.IsEdns0().Option = []dns.EDNS0{&dns.EDNS0_SUBNET{Code: dns.EDNS0SUBNET, Family: 1, SourceNetmask: 32, Address: net.IPv4(10, 0, 0, 9)}}

@@ -157,7 +157,7 @@ include: %q
 			if err != nil {
 				t.Skipf("%s is not on this machine", c.program)
 			}
-			for range 3 { // somebody else may take the port first
+			for range 3 { // retry, because another program may take the port first
 				folder, own := t.TempDir(), unusedPort(t)
 				for name, text := range c.config(folder, own) {
 					if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o600); err != nil {

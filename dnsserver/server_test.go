@@ -246,7 +246,7 @@ func TestSlowLookupsDoNotHoldUpOthers(t *testing.T) {
 		t.Error(err)
 	}
 
-	// At the limit, a query waits until another one is answered.
+	// When all workers are busy, a further query waits until another one is answered.
 	if _, err := conn.Write(packed); err != nil {
 		t.Fatal(err)
 	}

@@ -50,7 +50,7 @@ func TestStallingTCPClients(t *testing.T) {
 			}
 			began := time.Now()
 			next, other := net.Pipe()
-			listener <- other // is taken when the first has gone
+			listener <- other // is accepted once the first connection is closed
 			if took := time.Since(began); took != tcpIdleTimeout {
 				t.Errorf("a client that %s keeps its connection for %v, want %v", name, took, tcpIdleTimeout)
 			}

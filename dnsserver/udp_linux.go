@@ -75,7 +75,8 @@ type multiIO struct {
 
 	packets [udpBatchSize]packet
 	// memory holds a buffer of maxUDPQuery bytes for each packet. It is mapped outside the Go heap,
-	// so only the pages that queries have filled use physical memory.
+	// so only the pages that queries have filled use physical memory. On the heap, all buffers
+	// would count toward the garbage collector's target.
 	memory    []byte
 	controls  []byte
 	addresses [udpBatchSize]unix.RawSockaddrInet6 // large enough for both families

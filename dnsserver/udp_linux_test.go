@@ -70,7 +70,9 @@ func TestAnyErrorOfAFilterSelectsSinglePackets(t *testing.T) {
 	}
 }
 
-// The send buffer of a loopback socket never fills, so a filter gives the worker the same error.
+// While a worker waits for space in the send buffer, a batch must not send its replies itself. The
+// send buffer of a loopback socket never fills, so a seccomp filter gives the worker the same error
+// instead.
 func TestBatchesYieldToAWorkerThatWaitsToSend(t *testing.T) {
 	socket := newLoopbackSocket(t)
 	io := socket.newBatchIO()

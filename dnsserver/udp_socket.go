@@ -177,6 +177,10 @@ type batchIO interface {
 // singleIO is the batchIO for any socket. It reads one packet at a time, and always blocks until a
 // packet arrives. The additional reading goroutines of a [packetServer] therefore never find the
 // socket empty, and run until the server stops.
+//
+// It is used on systems other than Linux, in the simulated networks of tests, and if a seccomp
+// filter forbids recvmmsg or sendmmsg. With singleIO, the reading goroutine blocks if the socket's
+// send buffer is full.
 type singleIO struct {
 	socket          *packetSocket
 	batch           [1]packet

@@ -43,8 +43,9 @@ type packetWorkers struct {
 
 	mu      sync.Mutex
 	running int
-	// starting is how many of the running workers have not begun to work. Only the first of them has
-	// a goroutine; see [packetWorkers.startNext].
+	// starting counts the workers that have been requested, but have not begun to work. Workers
+	// start one after another, so only the first of these has a goroutine yet; see
+	// [packetWorkers.startNext].
 	starting int
 	// free is the number of idle workers minus the number of queries in the queue. It is negative
 	// while queries wait for a worker.

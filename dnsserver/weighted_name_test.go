@@ -16,7 +16,8 @@ func TestWeightedNameOfServiceNamedLikeKeyword(t *testing.T) {
 	for _, service := range keywords {
 		node := &catalog.Node{Name: "n1", Address: "10.0.0.1"}
 		s := newServer(t, lookupIn([]health.Entry{instance(node, catalog.Service{Name: service, Tags: []string{"v2"}})}))
-		// These three keywords form a name in a datacenter that is called "weighted".
+		// If the service is named like one of these three keywords, the name is read as a lookup in
+		// a datacenter that is called "weighted".
 		isAmbiguous := service == "service" || service == "node" || service == "query"
 		for form, resolves := range map[string]bool{
 			"NAME.weighted":           true,

@@ -297,7 +297,7 @@ func FuzzAnswer(f *testing.F) {
 	for i, address := range []string{"", "10.9.9.9", "loop.service.consul", "web.service.consul", "..", `a\`, strings.Repeat("l.", 120)} {
 		entries = append(entries, instance(nodes[i%len(nodes)], catalog.Service{Address: address, Port: i * 20000}, health.Passing))
 	}
-	// Every name exists.
+	// Use a catalog in which every queried name exists.
 	s := newServer(f, fakeLookup{
 		service: func(context.Context, mvcc.ReadOptions, *health.ServiceQuery) ([]health.Entry, error) {
 			return entries, nil

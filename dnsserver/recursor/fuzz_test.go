@@ -39,7 +39,7 @@ func FuzzReply(f *testing.F) {
 		if err != nil {
 			return
 		}
-		least := 300 // a name, and more
+		least := 300 // room for the longest name and the header
 		limit := max(least, int(size))
 		r := Reply{answer: a, age: a.age(now.Add(time.Duration(age) * time.Second)), stale: age%7 == 0}
 		sent := r.Append([]byte("xx"), 0x1234, asked.Name, limit)[2:]

@@ -17,8 +17,8 @@ import (
 
 var errReached = errors.New("the query has reached the server")
 
-// slowClient returns a Client for a synctest bubble, and the number of flights that it has started.
-// Each flight ends with errReached after the delay, and opens no socket.
+// slowClient returns a Client for a synctest bubble, and a counter of the upstream queries that it
+// has started. Each such query fails with errReached after the delay, and opens no socket.
 func slowClient(t *testing.T, delay time.Duration) (*Client, *atomic.Int32) {
 	r := New(Config{Hosts: []string{"resolver.test:53"}, Timeout: time.Minute, Now: time.Now, Logger: slog.New(slog.DiscardHandler)})
 	t.Cleanup(r.Close)
@@ -34,7 +34,8 @@ func slowClient(t *testing.T, delay time.Duration) (*Client, *atomic.Int32) {
 	return r, started
 }
 
-// fillSlots starts maxFlights flights without clients.
+// fillSlots starts the maximum number of upstream queries (maxFlights), with no client waiting for
+// them.
 func fillSlots(r *Client) {
 	for i := range maxFlights {
 		r.tryJoin(flightKey{question: about(fmt.Sprintf("%d.busy.example.com.", i))})
