@@ -24,8 +24,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// accessControl holds an agent's ACL components. tokens is nil if ACLs are disabled, and
-// rights is also nil on a client agent.
+// accessControl holds an agent's ACL components. The field tokens is nil if ACLs are disabled. The
+// field rights is nil in that case too, and always on a client agent.
 type accessControl struct {
 	config  *config.Config
 	tokens  *tokens.Tokens
@@ -34,7 +34,8 @@ type accessControl struct {
 	now     func() time.Time
 	logger  *slog.Logger
 
-	// replicator and secrets are nil except on the servers of a secondary datacenter.
+	// replicator copies ACL data from the primary datacenter, and secrets gets the secrets of
+	// tokens from there. Both are nil except on the servers of a secondary datacenter.
 	replicator *secondary.Replicator
 	secrets    *secondary.Secrets
 }
@@ -67,8 +68,9 @@ func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, e
 	return a, nil
 }
 
-// guard returns c with ACL enforcement added, or unchanged if ACLs are disabled. If a test has
-// already set c.Rights, guard keeps that value.
+// guard adds ACL enforcement to the configuration c of a server's store, and returns the result. It
+// returns c unchanged if ACLs are disabled. If a test has already set c.Rights, guard keeps that
+// value.
 func (a *accessControl) guard(c replica.Config) replica.Config {
 	if a.rights == nil {
 		return c

@@ -73,7 +73,8 @@ func testWhatWasSeenIsGone(t *testing.T) {
 	}
 }
 
-// found returns an error unless DNS at an agent finds the service exactly if want is set.
+// found checks whether an agent's DNS returns an instance of the service. It returns an error if
+// the result differs from want.
 func found(a *agenttest.Agent, service string, want bool) error {
 	answer, err := a.Exchange("udp", new(dns.Msg).SetQuestion(service+".service.consul.", dns.TypeSRV))
 	if err != nil {
@@ -162,7 +163,8 @@ func TestNobodyLearnsWhatExists(t *testing.T) { agenttest.Virtual(t, testNobodyL
 func testNobodyLearnsWhatExists(t *testing.T) {
 	a := agenttest.Start(t, integration.DefaultDeny()...)
 	reader := integration.Grant(t, a, 1, `key_prefix "" { policy = "read" }`)
-	// The reader asks about these. Over HTTP, the policy would get a random ID.
+	// Create the objects that the unauthorized client later asks about. Apply the command directly,
+	// because the HTTP API would give the policy a random ID.
 	policy := acl.Policy{ID: integration.UUID(5), Name: "policy-5"}
 	if err := a.Apply(t.Context(), integration.ManagementToken, &acl.SetPolicy{Policy: policy, Create: true}); err != nil {
 		t.Fatal(err)

@@ -23,7 +23,8 @@ func testChangesCarryTheirOrigin(t *testing.T) {
 	if err != nil || len(records) == 0 {
 		t.Fatal(records, err)
 	}
-	// The leader's own doing, and that of its anti-entropy, come before the key.
+	// The history has the changes of the leader's own tasks and of its anti-entropy sync before the
+	// write of the key. Check the origin of the leader's changes.
 	byLeader := 0
 	for _, r := range records {
 		if r.Origin.Endpoint == "leader" {
@@ -53,7 +54,8 @@ func testWaitingReadersAreAnsweredWhenTheAgentStops(t *testing.T) {
 	results := make(chan integration.Response, 1)
 	began := make(chan struct{})
 	go func() {
-		// A first question on the connection tells that it is open.
+		// Send a first request, so that the connection is known to be open before the test
+		// continues.
 		if _, err := integration.Try(context.Background(), a.Client(), "GET", a.URL("/v1/status/leader"), ""); err != nil {
 			t.Error(err)
 		}

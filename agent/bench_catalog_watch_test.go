@@ -48,7 +48,8 @@ var watchedEndpoints = []struct {
 	{`PUT /v1/acl/token {}`, []string{"/v1/acl/tokens"}},
 	{`PUT /v1/bridge/b {"Format": "curator", "Path": "/services-#", "Token": "` + integration.ManagementToken + `"}`, []string{"/v1/bridges", "/v1/bridge/b"}},
 	{`PUT /v1/event/fire/deploy #`, []string{"/v1/event/list"}},
-	// This comes last, because the client agent keeps following the list, which would add to the bytes of the others.
+	// This change must come last. The client agent keeps watching the list of services afterwards,
+	// which would add to the bytes that are measured for the other changes.
 	{`PUT /v1/catalog/register {"Node": "web-0", "Address": "192.168.0.0", "Service": {"Service": "web", "Tags": ["v#"]}}`,
 		[]string{"/v1/catalog/services?stale"}},
 }
@@ -109,7 +110,7 @@ func (c *watchedCluster) watch(b *testing.B, at int, path, change string, client
 	}
 	get := func(index string) string {
 		request, _ := http.NewRequestWithContext(b.Context(), "GET", a.URL(path+"&wait=1m&index="+index), nil)
-		request.Header.Set("Accept-Encoding", "gzip") // which also keeps the client from decompressing
+		request.Header.Set("Accept-Encoding", "gzip") // setting it explicitly keeps the client from decompressing
 		if !strings.Contains(path, narrow) {
 			request.Header.Set("X-Consul-Token", integration.ManagementToken)
 		}

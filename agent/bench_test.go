@@ -217,7 +217,7 @@ func same(b *testing.B, a *agenttest.Agent, pattern, target string) (address str
 		b.Fatal(response.Status, err)
 	}
 	header := response.Header.Clone()
-	header.Del("Date") // the server's own
+	header.Del("Date") // the server sets its own Date header
 	header.Set("Content-Length", strconv.Itoa(len(body)))
 	mux := chi.NewMux()
 	mux.Get(pattern, func(w http.ResponseWriter, _ *http.Request) {

@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// patience bounds every wait of these tests; most take milliseconds.
+	// patience is the timeout for every wait in these tests. Most waits take milliseconds.
 	patience = time.Minute
-	// maxWaiterBytes is what a reader who waits may cost in heap and stacks, with
-	// the connection, its buffers and the test's own end of it. Some 20 KiB are
-	// measured, of which Go's HTTP server takes most.
+	// maxWaiterBytes is the most heap and stack memory that one blocking query may use, including
+	// its connection, its buffers and the test's end of the connection. Measurements show about 20
+	// KiB, most of it in Go's HTTP server.
 	maxWaiterBytes = 32 << 10
-	// maxIdleBytes is the same for a connection without a request.
+	// maxIdleBytes is the most heap and stack memory that a connection without a request may use.
 	maxIdleBytes = 24 << 10
 )
 
@@ -152,7 +152,7 @@ func TestManyWait(t *testing.T) {
 	parallel.Long(t)
 	count, idle, services, slack := 1500, 300, 50, 1
 	if testing.Short() || agenttest.RaceDetector {
-		count, idle, services, slack = 300, 60, 10, 3 // the agent's other work weighs more with few clients
+		count, idle, services, slack = 300, 60, 10, 3 // with few clients, the agent's other memory distorts the result more
 	}
 	a := startFor(t, count+idle)
 	writer := connect(t, a)

@@ -28,8 +28,8 @@ type callLayer struct {
 func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *callLayer {
 	c, calls, members := p.config, new(callLayer), g.pool.Live
 	if c.Server {
-		// A server does not back off for longer in a large cluster, as client agents do. There are
-		// only a few servers, and they must find the leader quickly.
+		// Do not scale a server's retry delays with the number of members, as is done for client
+		// agents. There are only a few servers, and they must find the leader quickly.
 		members = nil
 	}
 	calls.rpcConfig = rpc.ClientConfig{
@@ -113,7 +113,8 @@ func (r remoteAPI) FireEvent(ctx context.Context, o mvcc.WriteOptions, e api.Eve
 	return r.router.FireEvent(ctx, o, e)
 }
 
-// authorizeRemote checks a request from another datacenter that does not go through the store.
+// authorizeRemote checks the ACL token of a request from another datacenter. It is for requests
+// that bypass the store, which would otherwise check the token.
 func authorizeRemote(ctx context.Context, s *store.Store, token string, resource acl.Resource, name string, want acl.Access) error {
 	if s.Access() == nil {
 		return nil

@@ -16,8 +16,8 @@ import (
 	"github.com/muster-sd/muster/agent/version"
 )
 
-// This file keeps the names that programs embedding an agent use, and whose implementations
-// live in other packages.
+// This file keeps exported names available for programs that embed an agent. Their implementations
+// are in other packages.
 
 const (
 	// Version is Muster's version.

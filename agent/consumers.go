@@ -37,8 +37,9 @@ func newConsumers(p *process, g *gossipLayer, calls *callLayer, local *replica.S
 	return consumers.NewSurveyor(c)
 }
 
-// connectConsumers gives the consumers surveyor access to the local registry, the shared node and
-// the DNS server. Those components do not exist yet when the surveyor is built.
+// connectConsumers gives the component that tracks the consumers (clients) of services access to
+// the local registry, the shared node and the DNS server. Those three do not exist yet when that
+// component is built.
 func (a *Agent) connectConsumers() {
 	a.consumers.Findings = func(sharedNode, id string, since time.Time) map[string]check.Finding {
 		if sharedNode != "" && a.member != nil {

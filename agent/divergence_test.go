@@ -31,7 +31,8 @@ func testLeaderThatDiffersTakesTheOthersState(t *testing.T) {
 	if err := odd.Corrupt(); err != nil {
 		t.Fatal(err)
 	}
-	// What it says of commands that it passes over is an error, and nobody's loss.
+	// Write through the server whose state differs, and ignore the errors. A command that this
+	// server skips must be reported as failed, so that no acknowledged write is lost.
 	for i := range 3 {
 		_ = integration.WriteKey(t, odd, fmt.Sprint("more", i), "2")
 	}
@@ -67,7 +68,7 @@ func testServerThatDiffersTakesTheLeadersState(t *testing.T) {
 	if err := odd.Corrupt(); err != nil {
 		t.Fatal(err)
 	}
-	for i := range 3 { // one of them is what the odd one passes over
+	for i := range 3 { // the server whose state differs skips one of these writes
 		if err := integration.WriteKey(t, c.Leader(), fmt.Sprint("more", i), "2"); err != nil {
 			t.Fatal(err)
 		}
@@ -88,7 +89,7 @@ func testServerThatDiffersTakesTheLeadersState(t *testing.T) {
 		return nil
 	})
 	integration.AwaitSameState(t, c)
-	if err := odd.Stop(); err != nil { // what is on disk is the leader's, too
+	if err := odd.Stop(); err != nil { // the repaired state must also be on disk
 		t.Fatal(err)
 	}
 	odd.Rerun()
@@ -103,7 +104,8 @@ func TestCorruptRowIsRepaired(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		servers int
-		// snapshots is the interval of Raft snapshots. Otherwise only the periodic check or a backup finds the row.
+		// snapshots is the interval of Raft snapshots. If it is long, only the periodic check of
+		// the state or a backup can find the corrupted row.
 		snapshots string
 		backup    bool
 	}{{"periodic check", 1, "24h", false}, {"backup", 1, "24h", true}, {"snapshot", 3, "5s", false}} {

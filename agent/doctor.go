@@ -59,7 +59,8 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 	return d
 }
 
-// newProber returns the part of the doctor that tests this agent. All other components must exist.
+// newProber returns the part of "muster doctor" that tests this agent itself. Call it only after
+// all other components of the agent have been built.
 func (a *Agent) newProber() *doctor.Prober {
 	p := &doctor.Prober{
 		Started: a.config, Running: a.reload.running.Load, Load: a.reload.load, Members: a.members, Client: a.rpcClient, Server: a.rpcServer,

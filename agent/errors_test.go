@@ -21,7 +21,7 @@ func TestErrorsOfConsensusForClients(t *testing.T) {
 		err  error
 		code mvcc.Code
 		text string
-		read string // the text for a read that was not confirmed, if it is another
+		read string // the message for an unconfirmed read, if it differs
 	}{
 		{"nobody leads", consensus.ErrNoLeader, mvcc.NoLeader, "No cluster leader", ""},
 		{"nobody leads, for the disk", because(consensus.ErrNoLeader), mvcc.NoLeader, noLeader, ""},

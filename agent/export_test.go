@@ -120,7 +120,7 @@ func (a *Agent) Corrupt() error {
 	return a.machine.Adopt(&offer)
 }
 
-// ProposeCheck has the others compare their state with this server's.
+// ProposeCheck makes the other servers compare their state hash with this server's.
 func (a *Agent) ProposeCheck(ctx context.Context) error {
 	return a.leadership.apply(ctx, a.machine.Check())
 }

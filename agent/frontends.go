@@ -25,7 +25,10 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// newStore returns the store that all front ends share. local is nil on a client agent.
+// newStore returns the store that all front ends share. local is nil on a client agent. The store
+// passes a request for another datacenter to package remote before the request reaches package
+// forward or replica. Those two therefore see results of only one datacenter, and their cache keys
+// do not need the datacenter's name.
 func newStore(p *process, auth *accessControl, calls *callLayer, pool *gossip.Pool, local *replica.Store) *store.Store {
 	c := p.config
 	s := store.New(p.cleanups.context("response caches"), store.Config{

@@ -55,8 +55,9 @@ func (l *lentListener) StopAccepting() {
 	}
 }
 
-// borrower is the listener that the temporary server uses. Its Accept fails once ctx is done, and
-// its Close leaves the socket open.
+// borrower wraps a [lentListener] for the temporary HTTP server that runs before the agent's
+// regular one. Its Accept fails once ctx is done, and its Close leaves the socket open for the
+// regular server.
 type borrower struct {
 	*lentListener
 	ctx context.Context

@@ -21,7 +21,7 @@ func TestTheLogTellsThatNobodyIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		l := &loggingListener{Listener: fullListener{}, log: slog.New(slog.NewTextHandler(&log, nil))}
-		for range 25 { // a second each
+		for range 25 { // each iteration takes a second
 			if _, err := l.Accept(); err == nil {
 				t.Fatal("a connection was accepted")
 			}

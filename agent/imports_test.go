@@ -58,7 +58,7 @@ var layers = map[layer][]string{
 	checks:      {"health/check"},
 	transport:   {"agent/certs", "agent/consensus", "agent/gossip", "agent/internal/tlsconn", "agent/internal/vfs", "agent/listen", "agent/rpc"},
 	machine:     {"agent/state", "agent/rights", "agent/internal/pseudonym"},
-	frontEnds:   {"api", "api/etcd", "api/xds", "api/zookeeper", "dnsserver"}, // which do not import each other
+	frontEnds:   {"api", "api/etcd", "api/xds", "api/zookeeper", "dnsserver"}, // front ends must not import each other
 	subsystems:  {"agent"},
 	clients:     {"api/client"},
 	commands:    {"cmd"},

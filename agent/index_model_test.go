@@ -26,18 +26,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The test of this file knows nothing of how indexes are kept. It makes random
-// changes, looks at all rows and at the answer to every kind of read before and
-// after each, and has a reader wait for every one of these reads. Then:
+// The test in this file checks blocking queries without knowing how their indexes are kept. It
+// makes random changes, and reads all rows and every kind of query before and after each change. It
+// also keeps a blocking query waiting for each of those reads. It then requires the following:
 //
-//   - a reader whose answer has become another one has been answered, and so is one
-//     who only now asks with the index of the answer before;
-//   - no index of any read has fallen, whether the server was put back to a snapshot
-//     of its state or an archive was restored;
-//   - a reader who was answered could be so: a row of those that its read is about
-//     has changed;
-//   - where there was nothing and still is, nobody is answered, except that a
-//     list of keys may end early after some key has changed; see [state.View.EndsEarly].
+//   - If the result of a query has changed, its blocking query has returned. So does a blocking
+//     query that is only now sent with the index of the earlier result.
+//   - No query's index has fallen, even if the server has loaded a Raft snapshot of its state, or
+//     an operator has restored a snapshot.
+//   - A blocking query has returned only if a row that it depends on has changed.
+//   - A query for data that did not exist, and still does not, keeps waiting. The exception is a
+//     list of keys, which may return early after some key has changed; see [state.View.EndsEarly].
 
 // rows maps each row of the state to a text with all of its fields.
 type rows map[row]string
@@ -86,7 +85,7 @@ type reader struct {
 	// data is unchanged. That happens when tombstones are reaped, or when the root of an already
 	// deleted tree is deleted. A change of a nearby key may then wake the query once.
 	raised bool
-	next   chan answer // has the answer to the read that waits, once there is one
+	next   chan answer // receives the response to the waiting blocking query
 }
 
 type answer struct {
@@ -109,7 +108,7 @@ func (unmeasured) RequestFailed(int) {}
 func newModel(t *testing.T) *model {
 	t.Helper()
 	b := newLeader(t)
-	// The other parts of the interface are not needed by these reads.
+	// Pass empty stand-ins for the dependencies of the HTTP API that these reads do not use.
 	h, err := api.New(api.Deps{Config: api.Config{Datacenter: "dc1", NodeName: "n0"}, Store: b.store,
 		Status: struct{ api.Status }{}, Local: struct{ api.Local }{}, Agent: struct{ api.Agent }{},
 		Telemetry: unmeasured{}, Logger: slog.New(slog.DiscardHandler)})
@@ -410,7 +409,7 @@ func (m *model) replace() string {
 	said += strconv.FormatUint(old.Index, 10)
 	index := uint64(0)
 	if old != now {
-		index = max(old.Index, m.b.node.Stats().LastLogIndex) + 1<<16 // above all that a reader was told
+		index = max(old.Index, m.b.node.Stats().LastLogIndex) + 1<<16 // higher than any index that a client has seen
 		old = old.Rehome(m.b.machine.View().Cluster(), index)
 	}
 	var b bytes.Buffer
@@ -444,8 +443,8 @@ func reads() []watched {
 	for _, prefix := range []string{"", "a", "a/", "a/b", "c", "none"} {
 		add(func(before, after rows, changed []row) bool {
 			inside := func(r row) bool { return r.kind == rowKey && strings.HasPrefix(r.id, prefix) }
-			// A deletion at the root of a tree that was deleted before looks like
-			// another one of the whole tree.
+			// Deleting the root key of a tree that was deleted before looks like another deletion
+			// of the whole tree, so it may wake the query too.
 			root := func(r row) bool { return r.kind == rowKey && strings.HasPrefix(prefix, r.id) && after[r] == "" }
 			return slices.ContainsFunc(changed, inside) || slices.ContainsFunc(changed, root)
 		}, "kv/"+prefix+"?recurse", "kv/"+prefix+"?keys", "kv/"+prefix+"?keys&separator=/")
@@ -469,7 +468,8 @@ func reads() []watched {
 	}
 	add(func(_, _ rows, changed []row) bool { return slices.ContainsFunc(changed, ofKind(rowSession)) },
 		"session/list", "session/node/n0", "session/node/none", "session/info/none")
-	// The index of nodes, which this needs too, moves with what stands on them.
+	// A query with a node-meta filter also depends on the index of the nodes. That index changes
+	// with the instances on the nodes, so their changes may wake the query too.
 	add(func(_, _ rows, changed []row) bool {
 		return slices.ContainsFunc(changed, ofKind(rowCheck, rowNode, rowInstance))
 	},

@@ -61,8 +61,9 @@ type countedCalls struct {
 	to *telemetry.Registry
 }
 
-// count records one RPC in the metrics. The RPC counts as failed only if its error is one that
-// another server might not have returned, such as a connection error.
+// count records one RPC in the metrics. It also counts the RPC as failed if the error concerns only
+// the server that was called, as a connection error does. An error that any server would return
+// does not count.
 func (c countedCalls) count(ctx context.Context, err error) {
 	c.to.Count("client.rpc")
 	if err != nil && ctx.Err() == nil && rpc.TryElsewhere(err) {

@@ -42,8 +42,9 @@ func save(t *testing.T, a *agenttest.Agent) string {
 	return integration.AwaitResponse(t, a, "GET /v1/snapshot", http.StatusOK, "")
 }
 
-// A snapshot from a partly upgraded cluster gets long numbers if it is restored there. It must also
-// get them in new servers, or their numbers would be lower.
+// A snapshot from a partly upgraded cluster gets long indexes (16 digits) if it is restored into
+// that cluster. It must also get long ones when it is restored into new servers, or their numbers
+// would be lower.
 func TestNumbersAfterARestore(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 0)
@@ -76,8 +77,9 @@ func TestNumbersAfterARestore(t *testing.T) {
 	})
 }
 
-// Gossip does not know the release of a server that has been down since the others started. Long
-// numbers would not be safe, because the snapshot gets short ones elsewhere.
+// A restore must keep short indexes (13 digits) while one server has been down since the others
+// started, because gossip does not know that server's release. Long numbers would not be safe,
+// because the same snapshot gets short ones elsewhere.
 func TestRestoreWithAnAbsentServerHasShortNumbers(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 0)

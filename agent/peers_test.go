@@ -81,7 +81,8 @@ func testRemovingAPeerLeavesAQuorum(t *testing.T) {
 	})
 }
 
-// The requests have no body, so a handler may reply or reject them, but must exist.
+// Every RPC method must have a handler. The test's requests have no body, so a handler may either
+// reply or reject them.
 func TestEveryMethodHasAHandler(t *testing.T) {
 	server := agenttest.Start(t)
 	agenttest.Eventually(t, "the server port serves RPCs", func() error {

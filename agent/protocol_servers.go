@@ -74,7 +74,8 @@ func (p protocol) relay(router *forward.Router) {
 	}
 }
 
-// relayTargets lists the live servers with a usable listener, best first.
+// relayTargets lists the servers to which a client agent can relay etcd or ZooKeeper connections,
+// in the router's order of preference.
 func (p protocol) relayTargets(router *forward.Router) []relay.Server {
 	var out []relay.Server
 	servers, own := p.servers(), p.settings(p.config)

@@ -13,6 +13,10 @@ import (
 )
 
 // protocol holds the dependencies of either the etcd or the ZooKeeper front end.
+//
+// The server that turns an etcd or ZooKeeper request into a command writes its own storage quota
+// into the command. If the leader's quota differs, the leader substitutes its own, and only then
+// has to encode the command again.
 type protocol struct {
 	*process
 	port     *clientPort

@@ -74,8 +74,9 @@ func TestCatalogWatchIgnoresChecks(t *testing.T) {
 	})
 }
 
-// A caller whose index is ahead of its server has a result that the server has not seen. The server
-// must therefore report its next change, even if that leaves the server's own result equal.
+// A client can send a blocking query with an index that is ahead of its server's, because it has a
+// result that this server has not seen yet. The server must then respond at its next change, even
+// if that change leaves the server's own result the same.
 func TestCatalogWatchAheadOfItsServer(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 1, 1)

@@ -189,5 +189,5 @@ func seedRaft(path string, cfg consensus.Config) error {
 	if meta.ShortNumbers {
 		return recovery.Dir(cfg.Dir).RecordUpgraded(meta.Term)
 	}
-	return recovery.Dir(cfg.Dir).DiscardVoidUpgrade(math.MaxUint64) // any record is about other data
+	return recovery.Dir(cfg.Dir).DiscardVoidUpgrade(math.MaxUint64) // a record of an upgrade would describe the replaced data
 }

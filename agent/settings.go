@@ -27,12 +27,14 @@ func (a *Agent) enableReload() {
 	}
 	r.fallible = append(r.fallible,
 		func(c *config.Config) error { return a.certs.Reload(c.TLS) },
-		// Services and checks are loaded last. If a later step failed, the checks that had run and
-		// the deregistrations could not be undone.
+		// Load services and checks in the last step of the reload that can fail. If a later step
+		// failed, the reload would have to be rolled back, but deregistrations and check runs
+		// cannot be undone.
 		func(c *config.Config) error { return a.local.Load(c.Services, c.Checks) })
 
 	r.applyRest = func(c *config.Config) {
-		// Update the node only if it has changed, to avoid a needless write to the catalog.
+		// Update this agent's node entry only if the reload has changed it, to avoid a needless
+		// write to the catalog.
 		if n := self.Node(withMeta(a.config, c), a.id); !reflect.DeepEqual(n, *a.self.Load()) {
 			a.self.Store(&n)
 			a.local.SetNode(n)

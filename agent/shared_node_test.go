@@ -74,7 +74,9 @@ func writes(c *integration.Balanced, during func()) (origins []string) {
 	return origins
 }
 
-// A server stops between a move and the deletion of its copy, and the instance is deregistered meanwhile.
+// A server stops after it has moved an instance to the shared node, but before it has deleted its
+// local copy. The instance is deregistered meanwhile, and must not come back when the server
+// restarts.
 func TestMoveIsNotRepeatedAfterACrash(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := &integration.Balanced{Cluster: agenttest.StartCluster(t, 3, 0), T: t}

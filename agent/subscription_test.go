@@ -63,15 +63,16 @@ func TestSubscriptionSendsDifferences(t *testing.T) {
 			t.Errorf("the agent received %d bytes for three changes", bytes)
 		}
 
-		// After a reset, the agent returns to the same server.
-		time.Sleep(time.Minute) // until it uses its preferred one
+		// After its connection is reset, the client agent must return to the same server.
+		time.Sleep(time.Minute) // until the client agent uses its preferred server
 		used := c.Servers[slices.IndexFunc(c.Servers, func(s *agenttest.Agent) bool { return s.Waiting() > 0 })]
 		c.Net.Reset(client.Name, used.Name)
 		if time.Sleep(time.Second); used.Waiting() == 0 {
 			t.Error("the agent has moved to another server")
 		}
 
-		// Another server recognizes what the agent has.
+		// When that server stops, the next server must recognize the results that the agent already
+		// has, and not send them again.
 		before = c.Net.Received(client.Name)
 		if err := used.Stop(); err != nil {
 			t.Fatal(err)
@@ -177,7 +178,8 @@ func TestUnrelatedChangesWakeNoReader(t *testing.T) {
 	})
 }
 
-// The first server that an agent asks is cut off from the others.
+// A client agent must move its subscription to another server if its current server is cut off from
+// the other servers.
 func TestSubscriptionLeavesALaggingServer(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 1)

@@ -50,7 +50,8 @@ func testNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
 			}
 		}
 	}
-	// try has every agent write a key, and change it in the ways that are new.
+	// try makes every agent write a key, and then set the key's flags and delete it as a tree.
+	// Those two operations need the later protocol version.
 	try := func(check func(status int, body string) error) error {
 		var errs []error
 		for _, a := range c.Agents() {
@@ -95,12 +96,13 @@ func testNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
 	})
 }
 
-// Earlier releases do not know the commands of a restore through the log.
+// A snapshot restore during an upgrade must allow for servers of earlier releases, which do not
+// know the commands that restore a snapshot through the Raft log.
 func TestRestoreDuringAnUpgrade(t *testing.T) { agenttest.Virtual(t, testRestoreDuringAnUpgrade) }
 
 func testRestoreDuringAnUpgrade(t *testing.T) {
 	log := &agenttest.Buffer{}
-	// An older server would keep the leader from recording the protocol version.
+	// Keep the leader from recording the protocol version, as an older server in the cluster would.
 	needs := state.CommandNeeds()
 	needs[kindOf(t, &state.RecordProtocol{})] = state.Need{Version: state.ProtocolVersion + 1}
 	c := agenttest.StartCluster(t, 3, 0, agenttest.Log(log), agenttest.Needs(needs))

@@ -38,7 +38,8 @@ func serveXDS(p *process, port *clientPort, auth *accessControl, s *store.Store,
 	}
 }
 
-// xdsOmits returns [xds.Omits] if the agent serves xDS, and otherwise nil.
+// xdsOmits returns the function that explains why an instance is left out of xDS responses, or nil
+// if this agent does not serve xDS.
 func xdsOmits(c *config.Config) func(*health.Entry) string {
 	if len(c.XDS.Addrs) == 0 {
 		return nil

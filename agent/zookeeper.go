@@ -65,7 +65,8 @@ func serveZooKeeper(p protocol, node *consensus.Node) {
 	port.serve = func(ctx context.Context) error { return server.Serve(ctx, port.listeners) }
 }
 
-// liveFollowers counts the other voters that could form a quorum with this leader.
+// liveFollowers counts the followers that could form a quorum with this leader: the voters that
+// have Raft state and have responded recently.
 func liveFollowers(node *consensus.Node) (n int) {
 	for _, p := range node.FollowerProgress() {
 		if p.Voter && !p.Fresh && p.LastContact >= 0 && p.LastContact < operator.SilentFor {
