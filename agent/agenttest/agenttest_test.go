@@ -61,7 +61,7 @@ func TestAgentsSideBySide(t *testing.T) {
 	if code, _ := do(t, "GET", b.URL("/v1/kv/a"), ""); code != 404 {
 		t.Errorf("another agent's key is there: %d", code)
 	}
-	if err := a.Stop(); err != nil { // b still runs, and is not taken for a leak
+	if err := a.Stop(); err != nil { // b still runs, and must not be reported as a leak
 		t.Error(err)
 	}
 }

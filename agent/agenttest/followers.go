@@ -14,10 +14,11 @@ import (
 )
 
 const (
-	// followWait is the wait time of a follower's blocking query. It is longer than any test, so a
-	// timeout cannot hide a missed wakeup.
+	// followWait is the wait time of the blocking queries that the load's watching clients send;
+	// see [follower]. It is longer than any test, so a timeout cannot hide a missed wakeup.
 	followWait = 10 * time.Minute
-	// followPause is the longest pause between two writes to the data that followers watch.
+	// followPause is the longest pause between two writes to the key and the service that the
+	// load's clients watch with blocking queries.
 	followPause = 100 * time.Millisecond
 )
 
@@ -143,7 +144,7 @@ func (f *follower) checkResponse(index, body string) {
 }
 
 // Restored tells the load that the test is about to restore a snapshot. The next response to each
-// follower may then repeat an earlier result without counting as a violation.
+// of the load's blocking queries may then repeat an earlier result without counting as a violation.
 func (l *Load) Restored() {
 	for _, f := range l.followers {
 		f.mu.Lock()
@@ -181,7 +182,8 @@ func (f *follower) upToDate(ctx context.Context) error {
 	return nil
 }
 
-// Told returns the total number of changes that all followers have received.
+// Told returns the total number of changes that the clients of [Load.StartFollowers] have received
+// through their blocking queries.
 func (l *Load) Told() int {
 	sum := 0
 	for _, f := range l.followers {

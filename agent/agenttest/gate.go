@@ -12,7 +12,7 @@ type gate struct {
 
 func newGate() *gate { return &gate{changed: sync.NewCond(new(sync.Mutex))} }
 
-// enter begins a step, once the gate is open.
+// enter waits until the gate is open, and then marks the start of a step of the calling goroutine.
 func (g *gate) enter() {
 	g.changed.L.Lock()
 	defer g.changed.L.Unlock()
@@ -22,7 +22,7 @@ func (g *gate) enter() {
 	g.steps++
 }
 
-// leave ends a step.
+// leave marks the end of the step that began with enter.
 func (g *gate) leave() {
 	g.changed.L.Lock()
 	defer g.changed.L.Unlock()

@@ -25,7 +25,7 @@ func TestHistoryCheck(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		ops  ops
-		want string // of the error; empty is none
+		want string // a part of the expected error, or empty for none
 	}{
 		{"in order", ops{put(0, 1, "a"), get(2, 3, Consistent, "a"), get(2, 3, Default, "a")}, ""},
 		{"during a write", ops{put(0, 1, "a"), put(2, 9, "b"), get(3, 4, Default, "a"), get(5, 6, Default, "b")}, ""},

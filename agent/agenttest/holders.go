@@ -48,7 +48,7 @@ func (l *Load) StartHolders(seed uint64, clients int) {
 // holder is a client that takes locks.
 type holder struct{ worker }
 
-// run takes locks until the load is stopped.
+// run repeatedly acquires a lock and writes under it, until the load is stopped.
 func (h *holder) run() {
 	for h.load.ctx.Err() == nil {
 		h.hold(h.load.locks[h.random.IntN(len(h.load.locks))])

@@ -24,8 +24,8 @@ import (
 const (
 	// loadSlots is the number of keys in use at any time, and also the number of service instances.
 	loadSlots = 6
-	// A slot switches to a new key after keyOps operations, or after keyUnknown operations of
-	// unknown outcome. Short histories per key keep the linearizability check fast.
+	// A [slot] switches to a new key after keyOps operations, or after keyUnknown operations whose
+	// outcome is unknown. Few operations per key keep the linearizability check fast.
 	keyOps, keyUnknown = 500, 5
 	// requestTimeout is how long a client waits for an answer.
 	requestTimeout = 12 * time.Second

@@ -68,7 +68,7 @@ func testLoadOnCluster(t *testing.T) {
 	t.Log(load.History.Summary())
 	t.Log(load.History.LockSummary())
 
-	// One answer from the past is enough to be found.
+	// Add a single outdated read to the history. The check must find it.
 	h := load.History
 	last := map[string]string{}
 	for _, o := range h.ops {
@@ -88,8 +88,8 @@ func testLoadOnCluster(t *testing.T) {
 		t.Errorf("after an answer from the past: %v", err)
 	}
 
-	// So is one write under a fence that is over, as servers that do not look at fences carry
-	// it out.
+	// The check must also find a single write under an outdated fencing token, as servers that
+	// ignore those tokens would accept it.
 	for _, o := range h.locks {
 		if o.Kind == Acquire && o.Outcome == Done && o.OK {
 			h.AddLock(LockOp{Kind: Write, Lock: o.Lock, Fence: o.Fence, Value: "stale", OK: true, Call: h.Now(), Return: h.Now()})

@@ -40,7 +40,7 @@ func TestLockHistoryCheck(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		ops  ops
-		want string // of the error; empty is none
+		want string // a part of the expected error, or empty for none
 	}{
 		{"one after the other", ops{acquire(0, 1, "a", 5), write(2, 3, 5, "x", true), release(4, 5, "a", true), acquire(6, 7, "b", 9), write(8, 9, 5, "y", false)}, ""},
 		{"a session that ended by itself", ops{acquire(0, 1, "a", 5), acquire(6, 7, "b", 9), write(8, 9, 5, "y", false)}, ""},

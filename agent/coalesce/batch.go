@@ -33,7 +33,8 @@ type Batcher[T, R any] struct {
 	mu sync.Mutex
 	// newest holds the last unfinished batch of each key.
 	newest map[string]*group[T, R]
-	// expected is set when a batch finishes, and tells the next batch how many items to wait for.
+	// expected says how many items the next batch should wait for before it is sent. It is set when
+	// a batch finishes.
 	expected expectation
 }
 

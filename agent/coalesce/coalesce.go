@@ -28,8 +28,8 @@ type Group[T any] struct {
 	mu      sync.Mutex
 	running bool
 	next    *batch[T] // the batch that has not started yet, or nil
-	// expected is the number of callers that shared the last call to Ask, plus those that were
-	// waiting when it returned.
+	// expected is the number of callers for which the next call to Ask should wait. It counts the
+	// callers that shared the last call, plus those that were waiting when it returned.
 	expected int
 	ended    time.Time // when the last call to Ask returned
 }
@@ -82,8 +82,8 @@ func (g *Group[T]) gathers() bool {
 	return g.expected > 1 && time.Since(g.ended) <= gatherTime
 }
 
-// endAlone runs after a lone caller's call to Ask. It starts the batch of any callers that arrived
-// meanwhile.
+// endAlone is called when Ask has returned for a caller that shared it with nobody. It starts the
+// next call to Ask if other callers have arrived meanwhile.
 func (g *Group[T]) endAlone() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

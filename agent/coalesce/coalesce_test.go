@@ -18,7 +18,7 @@ func TestCallersShareQuestions(t *testing.T) {
 		g := &Group[int64]{Ask: func(context.Context) (int64, error) {
 			asked.Add(1)
 			now := clock.Add(1)
-			time.Sleep(100 * time.Microsecond) // of the test's own time
+			time.Sleep(100 * time.Microsecond) // in virtual time
 			return now, nil
 		}}
 		const who, times = 20, 50
@@ -36,7 +36,8 @@ func TestCallersShareQuestions(t *testing.T) {
 			})
 		}
 		group.Wait()
-		// The first of all is alone; those who come meanwhile are together ever after.
+		// The very first caller gets its own call to Ask. The callers that arrive meanwhile share
+		// all later calls.
 		if n := asked.Load(); n > times+3 {
 			t.Errorf("%d questions were put for %d who asked %d times", n, who, times)
 		}

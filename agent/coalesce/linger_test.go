@@ -10,7 +10,7 @@ import (
 func TestRepeatedWritersShareBatches(t *testing.T) {
 	const round, pause = 10 * time.Millisecond, maxLinger / 4
 	for name, c := range map[string]struct {
-		writes []int // of each caller
+		writes []int // the number of writes of each caller
 		limit  time.Duration
 	}{
 		"a single caller never waits":         {[]int{20}, 20 * (round + pause)},

@@ -1,5 +1,6 @@
-// Package events broadcasts user events by gossip. Each agent applies an event's node,
-// service and tag filters, and retains the recent events that match.
+// Package events broadcasts user events by gossip. Each agent applies an event's node, service and
+// tag filters, and retains the recent events that match. Events therefore work without a leader,
+// but an agent that is offline misses them.
 package events
 
 import (
@@ -26,8 +27,8 @@ type Config struct {
 	Services func() []*catalog.Service
 	// Spread broadcasts an encoded event to all agents, including this one.
 	Spread func(payload []byte) error
-	// Taken maps the names of internal events to the functions that handle their payloads. These
-	// events are not added to the log.
+	// Taken maps the names of internal events, such as those of remote execution, to the functions
+	// that handle their payloads. These events are not added to the log.
 	Taken  map[string]func(payload []byte)
 	Logger *slog.Logger
 }

@@ -75,8 +75,9 @@ func completeName(name, domain string) string {
 	return ""
 }
 
-// narrowedText explains an empty reply to a name that has available instances, but none that is
-// active and has the wanted port or address family. It returns "" for any other reply.
+// narrowedText explains an empty DNS reply for a service that has available instances, if none of
+// the instances that get traffic has the queried port or address family. It returns "" for any
+// other reply.
 func narrowedText(x *dnsserver.Explanation) string {
 	const standbys = ", and standbys get no traffic while an active instance is available"
 	switch {
@@ -194,8 +195,9 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 	return nil
 }
 
-// splitAsDNS returns the weight of each instance that DNS selects its answers from, and for each
-// other available instance the reason why it is a standby.
+// splitAsDNS divides a service's available instances as the DNS server does. It returns the weight
+// of each instance that answers are selected from. For each other instance, it returns the reason
+// why the instance is only a standby.
 func splitAsDNS(x *dnsserver.Explanation, entries []health.Entry, caller health.Caller) (weights map[instance]int, standby map[instance]string) {
 	weights, standby = map[instance]int{}, map[instance]string{}
 	split := x.Candidates(entries)

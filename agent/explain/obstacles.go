@@ -66,8 +66,8 @@ func (x *explanation) dnsOmission(ctx context.Context, out *api.DNSVerdict, e *h
 	if !out.Configured.Answered || x.DNS == nil || x.DNS() == nil {
 		return
 	}
-	// These two cases need no text here, because out.Remark or one of the instance's warnings
-	// already describes them.
+	// An invalid service name or address needs no explanation here, because out.Remark or one of
+	// the instance's warnings already describes it.
 	out.Omitted = catalog.NotInDNS(e.Service.Name) != "" || lacksAddress(e)
 	if out.Omitted || !x.checksTokens() {
 		return

@@ -105,8 +105,8 @@ func (s *intersectedLookup) hidden(ctx context.Context, service string) string {
 	case !caller.AllowsAnyBelow(acl.Node, "", acl.Read):
 		return "your token lacks node:read"
 	case service != "" && s.token != "" && s.meta.Filtered:
-		// This reveals nothing new, because the response header also tells a caller with a token
-		// that ACLs filtered the result.
+		// Telling the caller that some nodes are hidden reveals nothing new. The response header
+		// already tells a caller with a token that ACLs have filtered the result.
 		return "your token lacks node:read on some nodes"
 	}
 	return ""

@@ -28,9 +28,9 @@ type intersectedLookup struct {
 	// served is the metadata of the DNS server's own result for the queried name, which it read
 	// with the DNS token.
 	served mvcc.Meta
-	// unconfirmed is set if the DNS server's or the caller's result for the queried name came from
-	// the agent's cache, or has instances that the servers have lost. Further queries to the
-	// servers would then not explain the answer.
+	// unconfirmed is set if the result for the queried name, read with either token, came from the
+	// agent's cache or has instances that the servers have lost. Further queries to the servers
+	// would then not explain the DNS answer.
 	unconfirmed bool
 	// callerErr is the error from a read with the caller's token.
 	callerErr error

@@ -13,7 +13,7 @@ type clientSlots struct {
 	clients map[netip.Addr]*clientSemaphore
 }
 
-// clientSemaphore holds the slots of one client address.
+// clientSemaphore counts the TLS handshakes in progress of one client address.
 type clientSemaphore struct {
 	slots     chan struct{}
 	users     int           // the connections that hold a slot or wait for one
@@ -21,8 +21,8 @@ type clientSemaphore struct {
 	released  chan struct{} // receives when a slot is released
 }
 
-// take waits until client has a free slot, and takes that slot. The caller must call release once,
-// with the outcome of its handshake.
+// take waits until the address client has fewer than maxClientHandshakes handshakes in progress,
+// and then counts one more. The caller must call release once, with the outcome of its handshake.
 func (s *clientSlots) take(client netip.Addr) (release func(succeeded bool)) {
 	s.mu.Lock()
 	if s.clients == nil {
@@ -55,7 +55,8 @@ func (s *clientSlots) take(client netip.Addr) (release func(succeeded bool)) {
 	}
 }
 
-// awaitProgress waits while connections of client are queued for a slot and its handshakes keep
+// awaitProgress slows down the accepting of connections for a busy but healthy client. It waits
+// while connections of client are queued for their turn to handshake, and its handshakes keep
 // succeeding. It does not wait for a client whose handshakes are stalled. Only one goroutine may
 // call it at a time.
 func (s *clientSlots) awaitProgress(client netip.Addr) {

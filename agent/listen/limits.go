@@ -35,9 +35,10 @@ const (
 	// bounds their memory. Further clients wait. It leaves room for other clients while all
 	// handshakes of one address are stalled.
 	maxHandshakes = 2 * maxClientHandshakes
-	// handshakeStall is how long after its last successful handshake an address with waiting
-	// connections counts as stalled. The listener then stops pacing itself by that address, so this
-	// is also the longest time for which the start of a stall delays other addresses.
+	// handshakeStall is how long an address with waiting connections may go without a successful
+	// handshake before it counts as stalled. Until then, the listener accepts no further
+	// connections, so that the address can catch up. handshakeStall is therefore also the longest
+	// time for which the start of a stall delays other addresses.
 	handshakeStall = 500 * time.Millisecond
 	// maxDNSTLSConns is the maximum number of open connections for DNS over TLS, including those
 	// that have not finished their handshake. They may use only 1/dnsTLSFileShare of the process's
@@ -46,9 +47,9 @@ const (
 	maxDNSTLSConns  = 5120
 	minDNSTLSConns  = 1280
 	dnsTLSFileShare = 4
-	// dnsTLSConnsPerFree is how many connections for DNS over TLS one address may have for each
-	// connection that is still free. A proxy can thus use four fifths of the limit, which is as
-	// many connections as Linux queues for a listener by default.
+	// dnsTLSConnsPerFree limits one address's connections for DNS over TLS to this multiple of the
+	// connections that are still free. A proxy can thus use four fifths of maxDNSTLSConns, which is
+	// as many connections as Linux queues for a listener by default.
 	dnsTLSConnsPerFree = 4
 	// alertDelay is how long the alert that rejects a client's certificate is delayed, so that the
 	// client can send its first request. See [lateAlert].

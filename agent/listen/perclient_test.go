@@ -70,7 +70,7 @@ func TestConnectionsOfOneClientAreBounded(t *testing.T) {
 		t.Errorf("the client is told %q", body)
 	}
 
-	// A place is given back once, however often the connection is closed.
+	// Closing a connection several times must free only one place within the limit.
 	for range 3 {
 		_ = first.Close()
 	}

@@ -119,7 +119,8 @@ func TestStalledConnectionsDelayNoOtherAddress(t *testing.T) {
 	}
 }
 
-// A proxy's connections wait for a slot, and that wait does not count toward their timeout.
+// The connections of a proxy that exceed the limit on concurrent handshakes wait for their turn.
+// That wait does not count toward their handshake timeout.
 func TestConnectionsOfAProxyWaitForSlots(t *testing.T) {
 	forEachTLSPort(t, func(t *testing.T, socket *memorySocket, _ *tlsListener) {
 		socket.stall(t, 1, 2*maxClientHandshakes, helloStart)

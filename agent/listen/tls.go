@@ -95,8 +95,8 @@ func (l *tlsListener) run() {
 	var handshakes sync.WaitGroup
 	defer handshakes.Wait()
 	for {
-		// While all slots are taken, new connections wait in the kernel's backlog, where they do
-		// not count against the connection limits.
+		// Accept no connection while maxHandshakes handshakes are in progress. New connections then
+		// wait in the kernel's backlog, where they do not count against the connection limits.
 		select {
 		case l.handshakeSlots <- struct{}{}:
 			<-l.handshakeSlots
@@ -120,9 +120,9 @@ func (l *tlsListener) run() {
 	}
 }
 
-// establish performs the handshake of conn when slots are free, and passes the connection to
-// Accept. The waits for the slots cannot last forever, because every handshake has a timeout, and
-// Close aborts all handshakes.
+// establish performs the TLS handshake of conn as soon as the limits on concurrent handshakes
+// allow, and passes the connection to Accept. That wait cannot last forever, because every
+// handshake has a timeout, and Close aborts all handshakes.
 func (l *tlsListener) establish(conn net.Conn) {
 	first, err := l.awaitHello(conn)
 	if err != nil {

@@ -39,7 +39,7 @@ func TestHandshakesOfHTTPS(t *testing.T) {
 		return handedIn, acceptAll(sockets.HTTPS[0])
 	}
 	patient, accepted := serve(time.Minute)
-	dial(t, patient) // and say nothing
+	dial(t, patient) // connect, and send nothing
 	open := func() *tls.Conn {
 		t.Helper()
 		conn := tls.Client(dial(t, patient), &tls.Config{InsecureSkipVerify: true})

@@ -43,8 +43,8 @@ func Node(c *config.Config, id string) catalog.Node {
 		ID: id, Name: c.NodeName, Address: c.AdvertiseAddr.String(),
 		TaggedAddresses: addresses, Meta: meta, Locality: c.Locality,
 	}
-	// The servers trim addresses too. Without this, every anti-entropy sync would find a
-	// difference.
+	// Trim white space from the addresses, as the servers do when they store the node. Otherwise
+	// every anti-entropy sync would find a difference.
 	n.TrimAddresses()
 	return n
 }

@@ -33,7 +33,7 @@ type Balanced struct {
 }
 
 // WithSharedNode runs a test in virtual time against three servers that are members of the shared
-// node "apps". A shared node is a catalog node whose registrations several agents serve together.
+// node "apps". A shared node is a catalog node whose registrations several servers manage together.
 func WithSharedNode(t *testing.T, test func(*testing.T, *Balanced), options ...agenttest.Option) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := &Balanced{Cluster: agenttest.StartCluster(t, 3, 0, append(options, agenttest.HCL(SharedApps))...), T: t}

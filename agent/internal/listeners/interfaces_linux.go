@@ -51,9 +51,10 @@ func (all links) containerSubnets(inImage bool) (subnets []netip.Prefix) {
 			hasUplink[l.master] = true
 		}
 	}
-	// An interface with the default route normally leads to the LAN, even in an LXC container. The
-	// exception is Muster's image on a container network. That case is recognized by the absence of
-	// bridges, which the agent would see with host networking.
+	// An interface with the default route normally leads to the LAN, even in an LXC container, and
+	// its subnets must not be probed. The exception is Muster's container image on a container
+	// network. An agent in that image sees no bridge interfaces, whereas it would see them with
+	// host networking.
 	onContainerNetwork := inImage && !hasBridge
 	for index, l := range all {
 		isVirtual := l.kind == kindVeth || l.kind == kindBridge

@@ -41,7 +41,7 @@ func TestKernelListsListeners(t *testing.T) {
 	for address, network := range map[string]string{"127.0.0.1:0": "tcp4", "[::1]:0": "tcp6", "0.0.0.0:0": "tcp4", ":0": "tcp"} {
 		t.Run(address, func(t *testing.T) {
 			l, addr := listen(t, network, address)
-			conn, err := net.Dial(network, addr.String()) // is not listed
+			conn, err := net.Dial(network, addr.String()) // an established connection must not be listed
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -65,7 +65,8 @@ func TestKernelListsManyListeners(t *testing.T) {
 		_, addrs[i] = listen(t, "tcp4", "127.0.0.1:0")
 	}
 	inodes := map[uint32]bool{}
-	// A listener that another process closes meanwhile can make one list omit a socket.
+	// List the sockets twice, because one list can omit a socket if another process closes a
+	// listener meanwhile.
 	for _, s := range slices.Concat(socketsAt(t, addrs...), socketsAt(t, addrs...)) {
 		inodes[s.Inode] = true
 	}

@@ -18,9 +18,9 @@ const (
 
 // The limits of a [Prober].
 const (
-	// A round of at most maxRoundProbes probes starts every roundInterval. One target therefore
-	// gets at most four probes a second. All targets together get at most 200, which takes about 1%
-	// of a core.
+	// A [Prober] sends its probes in rounds, of at most maxRoundProbes each, which start every
+	// roundInterval. One target therefore gets at most four probes a second. All targets together
+	// get at most 200, which takes about 1% of a core.
 	roundInterval  = 250 * time.Millisecond
 	maxRoundProbes = 50
 	// probeTimeout is how long a round waits for responses.

@@ -52,7 +52,8 @@ func TestKernelProbes(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 
-	// A stall of this process lets a connection through, and another process can take the source port.
+	// Probe many times, and tolerate some failures. A stall of this process can let a probe's
+	// connection complete, and another process can take the source port.
 	const rounds = 100
 	kept := 0
 	for range rounds {

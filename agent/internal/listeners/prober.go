@@ -56,8 +56,8 @@ type Prober struct {
 	targets  map[netip.AddrPort]*target
 	// queue holds the targets to probe, in round-robin order.
 	queue []*target
-	// outdated is true if targets may have to be added to or removed from queue. selected is the
-	// time at which queue was last updated.
+	// outdated is true if the field queue must be updated, because targets may have to be added or
+	// removed. selected is the time at which queue was last updated.
 	outdated bool
 	selected time.Time
 	running  bool // a round is active or scheduled
@@ -184,7 +184,7 @@ func (p *Prober) takeTurns() (responsive, silent batch) {
 	return responsive, silent
 }
 
-// send probes a batch, and reports the changes.
+// send sends the probes of a batch, and notifies the checks of each port that has closed or opened.
 func (p *Prober) send(b batch) {
 	if len(b.probes) == 0 {
 		return
@@ -247,8 +247,9 @@ func (p *Prober) update(t *target, linkWorks bool) check.PortChange {
 	return check.PortChange{Closed: t.closed && !wasClosed}
 }
 
-// isAlone reports whether all queued targets at other addresses have already vanished. Their
-// silence then says nothing about this host's network link.
+// isAlone reports whether t is the last target that could still respond: all queued targets at
+// other addresses have already been reported as gone. Their silence is then no sign that this
+// host's own network link is down.
 func (p *Prober) isAlone(t *target) bool {
 	return !slices.ContainsFunc(p.queue, func(other *target) bool {
 		return other.Target.Addr() != t.Target.Addr() && !other.vanished

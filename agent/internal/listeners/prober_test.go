@@ -20,7 +20,7 @@ import (
 type fakeNetwork struct {
 	mu      sync.Mutex
 	subnets []netip.Prefix
-	err     error // of CanProbe
+	err     error // the error that CanProbe returns
 	replies map[netip.AddrPort]Reply
 	sent    map[netip.AddrPort]int
 	calls   int

@@ -78,8 +78,9 @@ func (w *Watcher) Watch(targets []netip.AddrPort, isUp bool, changed func(check.
 	if len(added.targets) == 0 {
 		return func() {}
 	}
-	// List the sockets now if polling has not started, or if the target is up but missing from the
-	// last list. A socket that closes is noticed only if an earlier list contains it.
+	// List the listening sockets now if polling has not started, or if the target has just
+	// responded but is missing from the last list. The watcher notices that a socket has closed
+	// only if an earlier list contains the socket.
 	if len(w.watches) == 0 || (isUp && !w.failing && !slices.ContainsFunc(w.sockets, added.isServedBy)) {
 		w.schedule(w.refresh())
 	}

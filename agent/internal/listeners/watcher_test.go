@@ -167,7 +167,8 @@ func TestSocketThatLivesBetweenTwoPolls(t *testing.T) {
 		host.set("0.0.0.0:81#1 0.0.0.0:80#2", nil)
 		changes, stop := record(w, "127.0.0.1:80")
 		defer stop()
-		// Neither a known socket nor a target that is down needs a list.
+		// Watching a socket that is already known, or a target that is down, must not list the
+		// sockets again.
 		_, stopKnown := record(w, "127.0.0.1:80")
 		stopKnown()
 		w.Watch([]netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:82")}, false, nil)()

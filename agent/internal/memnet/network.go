@@ -136,7 +136,7 @@ func (n *Network) Reconnect(name string) {
 	n.Mend(anyHost, name)
 }
 
-// cutUntil returns when a link works again.
+// cutUntil returns the time until which the link l is cut.
 func (n *Network) cutUntil(l link) time.Time {
 	return later(n.down[l], later(n.down[link{l.from, anyHost}], n.down[link{anyHost, l.to}]))
 }

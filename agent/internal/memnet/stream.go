@@ -152,10 +152,10 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// lateGap is the pause between the overdue messages of a connection that the sender has closed,
-// unless the messages were sent together. The pause gives the receiver time to act on a request
-// before it reads the EOF and learns that the sender has given up. A stalled proxy has the same
-// effect.
+// lateGap is the pause between two delayed messages on a connection that the sender has already
+// closed, unless the messages were sent together. The pause gives the receiver time to act on a
+// request before it reads the EOF and learns that the sender has given up. A stalled proxy has the
+// same effect.
 const lateGap = 20 * time.Millisecond
 
 // Write implements [net.Conn].

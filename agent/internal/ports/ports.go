@@ -19,7 +19,8 @@ const (
 	blockSize = 1000
 )
 
-// block is the range that this process owns. A listener on its first port keeps other processes out.
+// block is the range of ports that this test process owns. The process keeps a listener open on the
+// first port, which tells other processes that the range is taken.
 var block struct {
 	mu       sync.Mutex
 	lock     net.Listener

@@ -10,7 +10,7 @@ import (
 // TestReserve reserves many ports while some are in use, and checks that those are skipped.
 func TestReserve(t *testing.T) {
 	before := Reserve(t, 1)[0]
-	// The next but one is taken for UDP alone, as a query's socket would.
+	// Occupy the port after the next one for UDP only, as the socket of a DNS query would.
 	taken, err := net.ListenPacket("udp", "127.0.0.1:"+strconv.Itoa(before+2))
 	if err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func TestReserve(t *testing.T) {
 			seen[port] = true
 		}
 	}
-	for range blockSize { // and round again
+	for range blockSize { // wraps around to the start of the block
 		Reserve(t, 5)
 	}
 }

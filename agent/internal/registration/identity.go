@@ -153,8 +153,8 @@ func (m matching) split(key func(Identity) string) map[string]matching {
 // pairByTiming pairs checks that have the same Subject and Name, and so can differ only in Timing.
 // It normally pairs checks with equal Timing first.
 //
-// If the number of checks is unchanged but their timings differ, the checks were edited in place.
-// An equal Timing is then a coincidence, so they are paired by position only.
+// If the edit has kept the number of these checks but changed their timings, the checks were edited
+// in place. Two equal timings are then a coincidence, so the checks are paired by position only.
 func (m matching) pairByTiming() {
 	groups, isEdited := m.split(func(i Identity) string { return i.Timing }), false
 	for _, g := range groups {

@@ -66,7 +66,7 @@ func testArchivesOfThisClusterAndOfAnother(t *testing.T) {
 				return nil
 			case <-time.After(time.Second):
 			}
-			a.Put(t, "/v1/snapshot", saved) // some began to wait only after it
+			a.Put(t, "/v1/snapshot", saved) // some queries may have started only after the first restore
 			return errors.New("some wait still")
 		})
 		reads(value)
@@ -148,7 +148,8 @@ func TestBrokenArchivesAreRefused(t *testing.T) { agenttest.Virtual(t, testBroke
 func testBrokenArchivesAreRefused(t *testing.T) {
 	a := agenttest.Start(t, agenttest.Name("one"))
 	a.Put(t, "/v1/kv/key", "before")
-	// An archive is not to be trimmed.
+	// Read the snapshot with Do, which keeps the body intact. Trimming white space would damage the
+	// binary data.
 	_, whole, err := a.Do(t.Context(), http.MethodGet, "/v1/snapshot", nil)
 	if err != nil {
 		t.Fatal(err)

@@ -89,7 +89,8 @@ func testBootstrapModeBesideACluster(t *testing.T) {
 	if err := integration.WriteKey(t, c.Leader(), "key", "kept"); err != nil {
 		t.Fatal(err)
 	}
-	// A server that the leader adds at once has nothing to wait for, and logs nothing.
+	// Make the leader's disk hang, so that the leader cannot add the new server at once. A server
+	// that is added at once does not wait, and logs nothing.
 	leaderDisk.hang()
 	defer leaderDisk.mend()
 	second := c.AddServer("s2", agenttest.HCL(`bootstrap = true`), agenttest.Log(log))
@@ -110,8 +111,7 @@ func TestBootstrapModeWithNobodyThere(t *testing.T) {
 
 func testBootstrapModeWithNobodyThere(t *testing.T) {
 	log := &agenttest.Buffer{}
-	// Nobody listens on the port for what nobody listens for; the other address is
-	// the server's own.
+	// Nothing listens at the first join address, on port 9. The second address is the server's own.
 	c := agenttest.StartCluster(t, 1, 0, agenttest.Log(log), agenttest.HCL(`retry_join = ["127.0.0.1:9", "127.0.0.1"] retry_interval = "1s"`))
 	if err := integration.WriteKey(t, c.Leader(), "key", "1"); err != nil {
 		t.Error(err)
@@ -153,7 +153,8 @@ func testDisagreementIsSaidOnce(t *testing.T) {
 		}
 		return nil
 	})
-	// One line for the first of them that was seen, and one for both.
+	// Each server may log two lines: one when it has seen the first server that disagrees, and one
+	// when it has seen both.
 	for name, log := range logs {
 		if all := lines(log); len(all) > 2 {
 			t.Errorf("%s says %d times that the servers disagree: %q", name, len(all), all)

@@ -22,14 +22,14 @@ import (
 )
 
 const (
-	// manyAgents join at once.
+	// manyAgents is the number of gossip members that join at the same time.
 	manyAgents = 200
-	// manyLimit is how long they may take until each sees all the others, and
-	// manyMemory what memory in bytes all of them may take together.
+	// manyLimit is how long those members may take until each of them sees all the others.
+	// manyMemory is the most memory, in bytes, that they may use together.
 	manyLimit  = 3 * time.Minute
 	manyMemory = 2 << 30
-	// watchedFor is how long is looked for false alarms in the short form, and
-	// watchedLong in the long one.
+	// watchedFor is how long a test watches for false failure detections in a short run, and
+	// watchedLong in a long run.
 	watchedFor, watchedLong = 15 * time.Second, 30 * time.Minute
 )
 
@@ -99,8 +99,8 @@ func TestChaosManyJoin(t *testing.T) {
 	for i, p := range pools {
 		group.Go(func() { _ = p.Run(ctx) })
 		group.Go(func() {
-			// A server that is asked by more than it takes at once cuts some, who ask
-			// again, as agents do.
+			// Retry the join, as agents do. A server closes some streams if more members join than
+			// it can handle at once.
 			for ctx.Err() == nil {
 				if _, err := p.Join(ctx, []string{c.Servers[i%3].GossipAddr()}); err == nil {
 					return
@@ -228,7 +228,7 @@ func testChaosNoFalseAlarms(t *testing.T) {
 	}
 	<-end
 	packets, lost := count.packets.Load(), count.lost.Load()
-	cancel() // who closes is no alarm
+	cancel() // stop watching, because closing members is no false failure
 	t.Logf("%d members for %s: %d false alarms, %d of %d packets lost", members, time.Since(began).Round(time.Second), len(alarms), lost, packets)
 	if lost < (packets-joining)/20 {
 		t.Error("too few packets were lost")

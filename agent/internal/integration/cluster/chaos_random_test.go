@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// roundsShort and roundsLong are how often a cluster is treated badly and may
-	// heal, and roundActions how many things are done to it each time.
+	// roundsShort and roundsLong are the numbers of rounds in a short and a long run. In each
+	// round, the test injects roundActions faults, and then lets the cluster recover.
 	roundsShort, roundsLong = 2, 5
 	roundActions            = 12
-	// longestPause is between two of them.
+	// longestPause is the longest pause between two injected faults.
 	longestPause = 1200 * time.Millisecond
-	// farthestJump is how wrong a clock can be.
+	// farthestJump is the largest offset by which the test sets an agent's clock wrong.
 	farthestJump = 48 * time.Hour
 )
 
@@ -50,7 +50,8 @@ func TestChaosRandom(t *testing.T) {
 			}
 			operations += x.finish(fewest)
 		}
-		// The outer subtest waits for the parallel one.
+		// Wrap the parallel subtest in another subtest, which waits for it, so that the seeds run
+		// one after another.
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Run("virtual", func(t *testing.T) { agenttest.Virtual(t, test) })
 		})
@@ -62,7 +63,7 @@ func TestChaosRandom(t *testing.T) {
 // round injects several random faults, and then lets the cluster recover.
 func (x *trial) round() {
 	stopped := map[*agenttest.Agent]bool{}
-	forgot := false // at most one server loses its memory or its seat before all is whole again
+	forgot := false // at most one server per round loses its data or its Raft membership
 	for range roundActions {
 		x.act(stopped, &forgot)
 		timer := time.NewTimer(time.Duration(x.random.Int64N(int64(longestPause))))
@@ -189,7 +190,7 @@ func (x *trial) forget(s *agenttest.Agent, stopped map[*agenttest.Agent]bool, fo
 		x.stop(s, stopped)
 	}
 	s.Wipe()
-	x.load.Pause() // until whoever was answered has said so
+	x.load.Pause() // until all clients have recorded their responses
 	x.load.Lost(s.Name)
 	x.load.Resume()
 	x.rerun(s)

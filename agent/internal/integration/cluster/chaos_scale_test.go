@@ -28,7 +28,7 @@ func testChaosManyAgents(t *testing.T) {
 	if *chaosTime >= time.Minute {
 		clients = 200
 	}
-	// All have one address.
+	// Raise the limit on connections per client, because all agents share one IP address.
 	c := agenttest.StartCluster(t, 3, 0, agenttest.HCL(`limits { rpc_max_conns_per_client = 1000 }`))
 	x := &trial{t: t, Cluster: c}
 	began := time.Now()
@@ -49,7 +49,7 @@ func testChaosManyAgents(t *testing.T) {
 						t.Errorf("%s: %s: %v", a.Name, what, err)
 						return
 					}
-					time.Sleep(100 * time.Millisecond) // between two looks
+					time.Sleep(100 * time.Millisecond) // pause between two polls
 				}
 			})
 		}

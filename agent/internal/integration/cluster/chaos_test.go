@@ -23,16 +23,16 @@ import (
 var chaosTime = flag.Duration("chaos", 0, "minimum duration of TestChaosRandom, and maximum of the other chaos tests; 0 skips all but TestChaosThreeServers")
 
 const (
-	// chaosClients is how many clients work at each agent.
+	// chaosClients is the number of clients that send requests to each agent.
 	chaosClients = 2
-	// progressLimit is how long agents may take to carry out operations, and
-	// wholeLimit how long a cluster may take to be whole when nothing is wrong any
-	// more.
+	// progressLimit is how long agents may take to complete further operations. wholeLimit is how
+	// long the cluster may take to recover completely after all faults have ended.
 	progressLimit = 90 * time.Second
 	wholeLimit    = 2 * time.Minute
-	// fewOperations tell that an agent goes on.
+	// fewOperations is the number of operations that an agent must complete to count as making
+	// progress.
 	fewOperations = 10
-	// faultTime is how long a fault lasts at least.
+	// faultTime is the minimum duration of an injected fault.
 	faultTime = 2 * time.Second
 )
 
@@ -58,7 +58,7 @@ type trial struct {
 // disk injects faults into a server's storage. It can make writes hang or fail.
 type disk struct {
 	mu   sync.Mutex
-	held chan struct{} // closed when it goes on; nil while it does
+	held chan struct{} // closed when the disk works again; nil while it does not hang
 	err  error
 }
 
@@ -510,7 +510,8 @@ func changeMembers(x *trial) {
 		return err
 	})
 	status, body, err := leader.Do(ctx, http.MethodDelete, "/v1/operator/raft/peer?id="+away[0].NodeID(), nil)
-	// The cluster takes out by itself whom gossip found dead, once the new server votes.
+	// Accept that the server is already gone from the Raft configuration. Once the new server
+	// votes, the cluster itself removes the servers that gossip has found dead.
 	if err != nil || status != http.StatusOK && !strings.Contains(body, "was not found in the Raft configuration") {
 		x.t.Errorf("removing a peer: %d %s %v", status, body, err)
 	}

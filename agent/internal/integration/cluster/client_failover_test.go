@@ -26,7 +26,8 @@ func testClientAsksAnotherThanSilentServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, silent := range c.Servers {
-		// Only the connection is silent: gossip knows nothing of it.
+		// Silently drop the traffic between the client agent and that server only. Gossip still
+		// considers the server alive.
 		c.Net.Part([]string{client.Name}, []string{silent.Name})
 		for _, query := range []string{"", "&consistent", "&stale"} {
 			began := time.Now()
@@ -50,7 +51,8 @@ func testClientWritesElsewhereThanToSilentServers(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 1)
 	client := c.Clients[0]
 	for _, silent := range c.Servers {
-		// What was asked for a sign of life before, and gave one, is judged by it.
+		// Write a few times before the partition, so that the client agent has had recent responses
+		// from the server that then goes silent.
 		for range 3 {
 			if err := integration.WriteKey(t, client, "key", "1"); err != nil {
 				t.Fatal(err)

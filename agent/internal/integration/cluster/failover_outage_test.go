@@ -28,7 +28,7 @@ func testFailoverToSilentDatacenter(t *testing.T) {
 	services := []struct {
 		name       string
 		datacenter int
-		// later is its status after the client agent has cached it.
+		// later is the status that the instance gets after the client agent has cached it.
 		later string
 		want  string
 	}{
@@ -47,7 +47,8 @@ func testFailoverToSilentDatacenter(t *testing.T) {
 		expectReply(t, client, "A "+s.name+".query.consul.", "", fmt.Sprint("192.0.2.", s.datacenter))
 	}
 	expectReply(t, client, "GET /v1/query/silent/execute?cached", "", "192.0.2.3")
-	// Changes in the silent datacenter that the client agent has served just before the outage must last.
+	// Change the instances in the other datacenter, and let the client agent serve the new results
+	// just before the outage. It must keep serving those results, and not the earlier ones.
 	register("gone", 3, "passing")
 	expectReply(t, client, "A gone.query.consul.", "", "192.0.2.3")
 	expectReply(t, client, "A new.query.consul.", "", "NXDOMAIN")

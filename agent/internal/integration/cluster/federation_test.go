@@ -92,7 +92,8 @@ func testRemoteRequests(t *testing.T) {
 		expectReply(t, target, "GET /v1/event/list", "", "from-"+a.Name)
 	}
 
-	// Only the client translates addresses, and it does so after filtering.
+	// Only the client agent translates addresses to WAN addresses. It does so after it has applied
+	// the filter, which therefore sees the LAN address.
 	for _, path := range []string{"catalog/nodes?filter=Address==%2210.0.0.2%22&", "catalog/service/web?", "catalog/node/n?", "catalog/node-services/n?", "health/service/web?"} {
 		expectReply(t, client, "GET /v1/"+path+"dc=dc2", "", `"Address":"192.0.2.2"`)
 		expectReply(t, server, "GET /v1/"+path+"dc=dc2", "", `"Address":"10.0.0.2"`)
@@ -145,7 +146,8 @@ func testRemoteAuthorizationAndTLS(t *testing.T) {
 	expectReply(t, misnamed, "PUT /v1/agent/join/"+target.WANAddr()+"?wan=1", "", "HTTP 200")
 	expectReply(t, target, "GET /v1/status/leader?dc=dc1", "", "HTTP 500", "server.dc1.consul", "server.other.consul")
 
-	// Each management token is valid only in its own datacenter, and the target decides.
+	// Each management token is valid only in its own datacenter. The datacenter that the request is
+	// for checks the token, not the one that receives the request.
 	for _, request := range []string{"PUT /v1/kv/a", "PUT /v1/event/fire/e", "GET /v1/snapshot", "GET /v1/operator/raft/configuration"} {
 		expectReply(t, misnamed, request+"?dc=dc2&token=dc2", "", "HTTP 200")
 	}

@@ -36,7 +36,8 @@ func testHalfClosedConnections(t *testing.T) {
 			t.Errorf("a blocking query at %s outlived its client by %v", a.Name, took)
 		}
 	}
-	// First a server lacks a leader, and then the client agent lacks servers.
+	// First stop two servers, so that the remaining one has no leader. Then stop that one too, so
+	// that the client agent has no server.
 	for i, stopped := range [][]*agenttest.Agent{c.Servers[:2], c.Servers[2:]} {
 		for _, s := range stopped {
 			_ = s.Stop()

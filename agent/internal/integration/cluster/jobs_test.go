@@ -108,10 +108,11 @@ func TestJobs(t *testing.T) {
 		}
 	}
 
-	// A job runs once, however often its event comes, and ends with its session.
+	// A job runs only once, even if its event arrives again, and it is terminated when its session
+	// ends.
 	count := t.TempDir() + "/count"
 	root, session := a.send(`{"Command":"echo x >>` + count + `; sleep 300","Wait":1}`)
-	a.await(root, "out/00000") // which says that it goes on
+	a.await(root, "out/00000") // the first output shows that the job is running
 	a.fire(jobs.Event{Prefix: "_rexec", Session: session})
 	a.fire(jobs.Event{Prefix: "_rexec", Session: "nobody"})
 	a.await(first(a.send(`{"Command":"true"}`)), "exit")

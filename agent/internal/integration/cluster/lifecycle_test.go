@@ -138,7 +138,7 @@ func TestAPartThatFailsEndsTheAgent(t *testing.T) {
 			}
 			ended := make(chan error, 1)
 			go func() { ended <- a.Run(context.Background()) }()
-			integration.Do(t, "GET", "http://"+o.Listeners.HTTP[0].Addr().String()+"/v1/kv/a", "") // it serves
+			integration.Do(t, "GET", "http://"+o.Listeners.HTTP[0].Addr().String()+"/v1/kv/a", "") // wait until the agent serves requests
 			if err := c.fail(o.Listeners); err != nil {
 				t.Fatal(err)
 			}
@@ -176,7 +176,7 @@ func TestDataDirectoryIsNamed(t *testing.T) {
 	const server = "server = true\nbootstrap_expect = 1"
 	for _, c := range []struct {
 		hcl  string
-		lost bool // the folder of the server's state
+		lost bool // whether the directory with the server's state is lost
 		said string
 	}{
 		{hcl: ""},

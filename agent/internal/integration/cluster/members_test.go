@@ -61,7 +61,7 @@ func TestLeaveAnswersAndThenEndsTheAgent(t *testing.T) {
 
 func testLeaveAnswersAndThenEndsTheAgent(t *testing.T) {
 	a := agenttest.Start(t)
-	// One who follows the log does not hold the agent up.
+	// A client that streams the agent's log must not delay the agent's stop.
 	r, err := a.Client().Get(a.URL("/v1/agent/monitor?loglevel=debug"))
 	if err != nil {
 		t.Fatal(err)

@@ -32,7 +32,8 @@ func TestLibraryMetricsOfTheSamplesMove(t *testing.T) {
 	}
 	slices.Sort(names)
 
-	// The server receives the metrics of its election, because the client does not exist yet.
+	// Start the server without the client agent. The libraries report to the newest agent, so the
+	// server then receives the metrics of its own election.
 	c := agenttest.StartCluster(t, 1, 0)
 	server := c.Servers[0]
 	server.Put(t, "/v1/kv/a-key", "x")

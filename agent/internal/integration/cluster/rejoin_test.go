@@ -36,7 +36,8 @@ func TestAServerThatWasAwayForTooLongDoesNotStart(t *testing.T) {
 	} else if away, ok := errors.AsType[*datadir.AwayError](err); !ok || away.Path != dir {
 		t.Errorf("got %v", err)
 	}
-	// Who knows that it may come back says so; agents that are no servers may always.
+	// The agent starts despite its long downtime if it is a client agent, or if
+	// server_rejoin_age_max allows that downtime.
 	for _, hcl := range []string{"data_dir = " + strconv.Quote(dir), server + "\nserver_rejoin_age_max = \"1000000h\""} {
 		made, err := agent.New(integration.AgentOptions(t, hcl))
 		if err != nil {
@@ -77,7 +78,7 @@ func testRemovedNodeComesBackWithItsServices(t *testing.T) {
 	c.Eventually("the instance is in the catalog", stands)
 	c.Eventually("the leader knows the agent", func() error { return hasCheck(t, server, client.Name, "serfHealth") })
 	put(server, "/v1/catalog/deregister", fmt.Sprintf(`{"Node":%q}`, client.Name))
-	c.AddClient("c2") // the leader looks at the members when one comes
+	c.AddClient("c2") // a joining member makes the leader examine all members
 	c.Eventually("the instance is back", stands)
 }
 

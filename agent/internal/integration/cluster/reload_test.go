@@ -26,7 +26,8 @@ func TestReloadOfWhatCannotBeAcceptedChangesNothing(t *testing.T) {
 		{"Raft", func(_ *testing.T, c *config.Config, _ string) { c.RaftSnapshotInterval = time.Nanosecond }, "SnapshotInterval"},
 		{"a definition", func(_ *testing.T, c *config.Config, _ string) { c.Checks[len(c.Checks)-1].ServiceID = "nobody" }, "nobody"},
 		{"the disk", func(t *testing.T, _ *config.Config, folder string) {
-			// What clients registered is put away when a file defines it, and cannot be.
+			// A reload must delete a client's registration that a file now defines. Replace the
+			// directory of checks with a file, so that this fails.
 			checks := filepath.Join(folder, "checks")
 			if err := errors.Join(os.RemoveAll(checks), os.WriteFile(checks, nil, 0o600)); err != nil {
 				t.Fatal(err)
@@ -76,8 +77,8 @@ func TestReloadOfWhatCannotBeAcceptedChangesNothing(t *testing.T) {
 				t.Errorf("debugging: %d", got.Code)
 			}
 
-			// What was refused does not count as running either: only what changes from
-			// here is reported.
+			// The rejected configuration must not count as the running one. Reloading the original
+			// configuration must therefore report no change.
 			cfg, err = a.Load()
 			if err != nil {
 				t.Fatal(err)
@@ -153,7 +154,8 @@ func testReloadOfLimitsAndSwitches(t *testing.T) {
 	if profile() != 200 {
 		t.Error("debugging is off")
 	}
-	// The client of this test keeps one connection, which is as many as may be.
+	// The test's own client already holds the one connection that the new limit allows, so a second
+	// connection must be refused.
 	other := &http.Client{Transport: &http.Transport{DialContext: a.Dial, DisableKeepAlives: true}}
 	if r, err := other.Get(a.URL("/v1/agent/self")); err != nil || r.StatusCode != http.StatusTooManyRequests {
 		t.Errorf("a second connection: %v, %v", r, err)
@@ -183,7 +185,8 @@ func testReloadWithoutChangesSyncsNothing(t *testing.T) {
 	a := agenttest.Start(t, agenttest.Log(log), agenttest.HCL(`
 		node_meta { rack = "r1" }
 		service { name = "old" port = 1 }`))
-	// A service that comes later is synced after all that waited before it.
+	// syncs registers a new service, waits until the catalog has it, and returns how often the node
+	// and the old service were synced. Any sync that was pending earlier has finished by then.
 	syncs := func(service string) int {
 		t.Helper()
 		if got := integration.Do(t, "PUT", a.URL("/v1/agent/service/register"), `{"Name": "`+service+`"}`); got.Code != 200 {

@@ -8,7 +8,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// Two agents have both moved, so only retry_join connects them, long after it first succeeded.
+// Two agents have both moved to new addresses, so they can find each other only through retry_join.
+// They must use it again, although their first join succeeded long ago.
 func TestAgentWithoutServersReturnsToRetryJoin(t *testing.T) {
 	for role, servers := range map[string]int{"client agent": 1, "server": 2} {
 		t.Run(role, func(t *testing.T) {

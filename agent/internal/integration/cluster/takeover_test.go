@@ -40,7 +40,7 @@ func TestTakeOverConsulClient(t *testing.T) {
 	t.Parallel()
 	const (
 		recorded = "testdata/consul-client"
-		token    = "11111111-0000-4000-8000-000000000002" // of the recorded services
+		token    = "11111111-0000-4000-8000-000000000002" // the token of the recorded services
 		shared   = `encrypt = "bmV3IGdvc3NpcCBrZXkgMQ==", acl { enabled = true, default_policy = "deny", enable_token_persistence = true }`
 	)
 	dir, log := t.TempDir(), new(agenttest.Buffer)
@@ -52,7 +52,8 @@ func TestTakeOverConsulClient(t *testing.T) {
 		initial_management = "`+token+`", agent = "`+token+`", initial_agents { host1 = "11111111-0000-4000-8000-000000000003" } } }`))
 	hcl := fmt.Sprintf("%s\nretry_join = [%q]", shared, server.GossipAddr())
 
-	// The second round is a takeover after a rollback.
+	// The first round takes over the Consul client's data directory. The second takes it over
+	// again, as after a rollback to Consul.
 	for range 2 {
 		before := readTree(t, dir)
 		busy := integration.ClientOptions(t, dir, log, hcl+"\nnode_id = \""+token+`"`)

@@ -33,7 +33,7 @@ type peers struct {
 	code    string // the file with the exit code of scripts
 	grpc    *healthserver.Server
 	address string // where TCP and HTTP/2 are open while nothing is critical
-	packets string // where UDP is answered then
+	packets string // where UDP is answered while nothing is critical
 	open    *http.Server
 	udp     net.PacketConn
 	web     string
@@ -127,7 +127,7 @@ func (p *peers) listen() {
 // kindOfCheck is the test case for one kind of health check.
 type kindOfCheck struct {
 	name, check string // the check as JSON, without its interval
-	warns       bool   // whether the kind knows a warning
+	warns       bool   // whether this kind of check can have a warning
 }
 
 // TestEachKindOfCheckDecidesWhoAnswers moves a check of each kind through its statuses, against

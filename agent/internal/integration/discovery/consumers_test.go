@@ -153,7 +153,8 @@ func testConsumerChannels(t *testing.T) {
 		}
 	}
 	poll()
-	// The results of the last three do not change with a check, so only the wait can make them acknowledge it.
+	// The results of the last three watches do not change when a check does. Their clients
+	// acknowledge the new index only because the wait for consumers wakes them.
 	watchAs(t, lb, "watch", "/v1/health/service/web?passing")
 	watchAs(t, lb, "watch-catalog", "/v1/catalog/service/web?stale")
 	watchAs(t, lb, "watch-empty", "/v1/health/service/web?stale&tag=x")
@@ -183,7 +184,8 @@ func testConsumerChannels(t *testing.T) {
 		t.Errorf("the list asked %d agents", result.Agents)
 	}
 
-	// Neither change is an event of the stream.
+	// Deregister the instance, and then its node. The change stream sends no event for either, and
+	// its client must still count as up to date.
 	s.Put(t, "/v1/catalog/deregister", `{"Node": "host", "ServiceID": "web-1"}`)
 	expectConsumers(t, waitFor(t, s, "web-1", time.Minute), true, append(slices.Clone(watchers), pollers("idle")...)...)
 	s.Put(t, "/v1/catalog/deregister", `{"Node": "host"}`)
@@ -212,7 +214,8 @@ func TestConsumersWaitOutlastsTTLAndGrace(t *testing.T) {
 		time.AfterFunc(2*time.Second, func() { setWeb(t, a, 1, "passing") })
 		expectConsumers(t, consumersAt(t, a, api.Config{}, options), false, "current", "available web-1")
 
-		// The clients need the list after the drain, not the one at the start of the wait.
+		// A client looks the service up after the wait has begun, but before the instance fails. It
+		// must count as outdated, because it needs the list from after the failure.
 		time.AfterFunc(time.Second, func() { integration.Lookup(t, a, "web.service.consul."); setWeb(t, a, 2, "critical") })
 		expectConsumers(t, waitFor(t, a, "web-2", 15*time.Second), false, "behind")
 	})
@@ -223,7 +226,7 @@ func TestConsumersWaitRejectsMistakes(t *testing.T) {
 		a := agenttest.Start(t)
 		expectConsumers(t, consumersAt(t, a, api.Config{}, client.ConsumerOptions{Wait: 2 * consumerIdle}), false, "unknown : no such instance")
 		startWeb(t, a)
-		integration.ExpectBody(t, a, "/v1/agent/why/dns/web.service.consul", "web-1") // it is no client
+		integration.ExpectBody(t, a, "/v1/agent/why/dns/web.service.consul", "web-1") // an explanation does not count as a consumer
 		expectConsumers(t, waitFor(t, a, "web1", time.Second), false, "unknown : no such instance")
 		a.Put(t, "/v1/catalog/deregister", `{"Node": "host", "ServiceID": "web-1"}`)
 		expectConsumers(t, waitFor(t, a, "web-1", time.Second), true)

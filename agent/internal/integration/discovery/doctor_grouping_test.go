@@ -44,7 +44,8 @@ func TestDoctorReportsADeadHostOnce(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 
-		// Accepting a failed node does not hide its effects.
+		// Skipping the finding about a failed node must not hide the findings about that failure's
+		// effects.
 		if d = integration.AwaitFindings(t, client, "?skip=node-failed,clock-skew", effects...); len(d.Causes) != len(effects) || d.Skipped["node-failed"] != 1 {
 			t.Errorf("got %+v", d)
 		}

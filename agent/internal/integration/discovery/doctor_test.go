@@ -34,7 +34,8 @@ func testDoctorNamesFaultsOfOtherAgents(t *testing.T) {
 			"Service": {"Service": %q, "ID": %q, "Tags": [%q]}, "Check": {"Name": %[2]q, "ServiceID": %[2]q, "Status": %[4]q}}`, service, id, tag, status))
 	}
 	register("it's down", "down", "critical", "blue")
-	// Both have one drained and one critical instance. Only in "mixed" are these different ones.
+	// Both services have one drained and one critical instance. In "mixed" these are two different
+	// instances, and in "up" they are the same one.
 	register("mixed", "m1", "critical", "blue")
 	register("mixed", "m2", "passing", "green")
 	register("up", "u1", "passing", "blue")

@@ -48,7 +48,8 @@ func testDrainCheck(t *testing.T) {
 		},
 	}
 	indexes := map[string]uint64{}
-	// expect also requires each change to move the index, because a blocking query depends on that.
+	// expect waits until every kind of read shows the wanted drain checks. It also requires each
+	// change to raise the index, because a blocking query depends on that.
 	expect := func(want ...string) {
 		t.Helper()
 		for name, read := range reads {

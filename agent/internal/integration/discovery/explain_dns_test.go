@@ -26,7 +26,7 @@ func TestWhyDNS(t *testing.T) {
 		name, kind string
 		code       string
 		answers    int
-		ttl, text  string   // how the text begins
+		ttl, text  string   // text is the expected start of the explanation
 		left       []string // instances and reasons, by ID
 		limits     string
 	}{

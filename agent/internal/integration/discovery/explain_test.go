@@ -45,9 +45,9 @@ func TestWhy(t *testing.T) {
 	a := agenttest.Start(t, agenttest.HCL(`dns_config { only_passing = true }`))
 	type verdict struct {
 		byDefault, configured, passing bool
-		weight                         int    // by default
-		checks                         string // to blame in DNS as configured
-		removal                        string // how the first one begins
+		weight                         int    // the instance's weight with the default settings
+		checks                         string // the checks that exclude the instance from DNS
+		removal                        string // the start of the first predicted removal
 	}
 	for _, c := range []struct {
 		service string
@@ -94,7 +94,8 @@ func TestWhy(t *testing.T) {
 		t.Run(c.service, func(t *testing.T) {
 			for _, p := range c.puts {
 				a.Put(t, p[0], p[1])
-				// Just after its start, the agent could otherwise sync two requests as one change.
+				// Wait for the sync before the next request. Just after its start, the agent could
+				// otherwise write two requests to the catalog as one change.
 				agenttest.Eventually(t, "the catalog has the instance", func() error {
 					if len(whyOf(t, a, c.service).Instances) == 0 {
 						return errors.New("only the agent has it")
@@ -123,7 +124,8 @@ func TestWhy(t *testing.T) {
 			if byDNS != in.DNS.Configured.Answered || byPassing != in.Passing.Answered || (r.Answering == 1) != byDNS || (r.Passing == 1) != byPassing {
 				t.Errorf("DNS answers: %v, ?passing answers: %v; told are %+v", byDNS, byPassing, have)
 			}
-			// Who asked is known, though the agent wrote it.
+			// The history names the client that requested the registration, although it was the
+			// agent that wrote it to the catalog.
 			origin := in.Registered.Origin
 			if origin == nil || origin.Node != "n1" || !strings.HasPrefix(origin.Address, "127.0.0.1:") || origin.Endpoint != "PUT "+c.puts[0][0] {
 				t.Errorf("registered by %+v", origin)
@@ -169,7 +171,8 @@ func TestWhy(t *testing.T) {
 		}
 	})
 	t.Run("history cut off", func(t *testing.T) {
-		// Who goes back to a snapshot begins anew.
+		// A snapshot restore restarts the history, so the origin of the earlier registration is
+		// unknown afterwards.
 		_, archive, err := a.Do(t.Context(), http.MethodGet, "/v1/snapshot", nil)
 		if err != nil {
 			t.Fatal(err)
@@ -245,13 +248,14 @@ func testWhyOfAnAgentsInstance(t *testing.T) {
 	if err != nil || status != http.StatusNotFound || !strings.Contains(text, `Unknown service ID "nobody"`) {
 		t.Errorf("unknown: %d %s %v", status, text, err)
 	}
-	// What somebody else wrote under this node.
+	// Explain an instance that another writer has registered in the catalog under this agent's
+	// node.
 	a.Put(t, "/v1/catalog/register", `{"Node":"n1","Address":"127.0.0.1","SkipNodeUpdate":true,"Service":{"Service":"foreign"}}`)
 	r = why("foreign")
 	if r.Local != nil || r.Catalog == nil || len(r.Catalog.Removal) != 1 || !strings.HasPrefix(r.Catalog.Removal[0].Text, "it is not registered with its node's agent") {
 		t.Errorf("foreign: %+v", r.Catalog)
 	}
-	// What the catalog has not.
+	// Explain an instance that the agent has, but that is missing from the catalog.
 	a.Put(t, "/v1/catalog/deregister", `{"Node":"n1","ServiceID":"web/1"}`)
 	if r = why("web/1"); r.Local == nil || r.Catalog != nil || r.CatalogUnknown != "the instance is not in the catalog" {
 		t.Errorf("deregistered behind the agent's back: %+v", r)
@@ -273,7 +277,7 @@ func testWhyOfAFailedNode(t *testing.T) {
 	})
 	c.Net.Part([]string{lost.Name}, []string{server.Name, asked.Name})
 	c.Eventually("the node fails", func() error {
-		// Client agents ask the server, which has the history.
+		// A client agent gets the explanation from a server, because only servers have the history.
 		r := whyOf(t, asked, "web")
 		if len(r.Instances) != 1 || r.Answering != 0 {
 			return fmt.Errorf("got %d instances, of which %d answer", len(r.Instances), r.Answering)
@@ -297,7 +301,7 @@ func testWhyOfAFailedNode(t *testing.T) {
 	if in.Checks[1].ReportedBy != lost.Name || in.Local != nil {
 		t.Errorf("its own check: %+v", in.Checks[1])
 	}
-	// The lost agent still knows its own part.
+	// The isolated agent cannot read the catalog, but still explains the instance's local state.
 	var alone api.AgentReasons
 	c.Eventually("the lost agent answers without the catalog", func() error {
 		return lost.GetJSON(t.Context(), "/v1/agent/why/service/web?stale", &alone)

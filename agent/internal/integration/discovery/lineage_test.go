@@ -144,11 +144,13 @@ func TestClientOfARecoveredClusterAvoidsServersWithoutAClusterID(t *testing.T) {
 				integration.ExpectBody(t, client, "/v1/agent/members", others[0].Name)
 				expectResponse(t, client, "GET /v1/status/leader", c.status, "")
 
-				// Only a join that succeeds overrides the saved cluster.
+				// A failed join must not make the client agent forget the cluster that it has
+				// saved. Only a successful join overrides that.
 				expectResponse(t, client, "PUT /v1/agent/join/127.0.0.1:1", 500, "")
 				expectResponse(t, client, "GET /v1/status/leader", c.status, "")
 
-				// A new cluster can still take the place of the recovered one.
+				// Once the other servers have formed a new cluster, the client agent must still be
+				// able to move to it.
 				others[1].Rerun()
 				others[2].Rerun()
 				integration.AwaitResponse(t, client, "PUT /v1/kv/key", 200, "true")
@@ -222,7 +224,8 @@ func TestMovedAgentForgetsItsFormerCluster(t *testing.T) {
 	})
 }
 
-// The new servers have bootstrapped their own ACLs, and lack the DNS token until the restore.
+// Replacement servers have bootstrapped their own ACLs, so they lack the client agent's DNS token
+// until a snapshot is restored.
 func TestRestoreIntoEmptyServers(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 1, 1, integration.DefaultDeny()...)

@@ -74,7 +74,8 @@ func testDiagnosisOfStaleAndHeldAnswers(t *testing.T) {
 	expect(doctor, `"cache"`, false)
 }
 
-// The servers are recovered without the DNS token. A second restore would not help, and would undo the token's replacement.
+// The servers are recovered from data that lacks the DNS token, and the test checks the diagnosis.
+// A second restore would not help, and would undo the token's replacement.
 func TestDiagnosisOfALostToken(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		const (

@@ -18,7 +18,7 @@ func TestSharedCriticalInstancesAreRemoved(t *testing.T) {
 		const reaped = `"TTL": "10s", "DeregisterCriticalServiceAfter": "1s"` // the minimum is a minute
 		for n := range 3 {
 			c.Put(integration.RegisterPath, integration.WebInstance(n, reaped))
-			c.Put(integration.RegisterPath, integration.WebInstance(10+n, `"TTL": "1h", "Status": "passing"`)) // or removals would pause
+			c.Put(integration.RegisterPath, integration.WebInstance(10+n, `"TTL": "1h", "Status": "passing"`)) // a healthy instance, without which removals would pause
 		}
 		time.Sleep(59 * time.Second)
 		c.Put("/v1/agent/check/fail/service:web-0", "")

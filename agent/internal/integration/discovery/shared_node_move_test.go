@@ -36,7 +36,8 @@ func TestSwitchToASharedNode(t *testing.T) {
 		c.Places("[{apps web-1} {apps web-2} {s2 web-2} {s2 web-3} {s2 web-4} {s3 web-1} {s3 web-5}]")
 		c.Expect("GET /v1/session/node/s2", "", 200, "service:web-4")
 
-		// What has stayed still works, and moves once it can.
+		// The instances that could not move to the shared node still accept updates, and move as
+		// soon as their obstacle is gone.
 		s2.Put(t, "/v1/agent/check/fail/service:web-4", "")
 		s2.Put(t, integration.RegisterPath, integration.WebInstance(3, healthy))
 		s3.Put(t, "/v1/agent/maintenance?enable=false", "")

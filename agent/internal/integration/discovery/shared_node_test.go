@@ -82,7 +82,8 @@ func TestSharedNodeRefusals(t *testing.T) {
 		c.Put("/v1/agent/maintenance?enable=true", "")
 		c.Resolves(1)
 
-		// The sync of an agent with that name removes nothing.
+		// Start a client agent with the shared node's name. Its anti-entropy sync must not remove
+		// the shared node's instances.
 		namesake := c.StartClients("x", 1, agenttest.HCL(`node_name = "apps"`))[0]
 		c.KeepsResolving(1, 3*time.Second)
 		c.ExpectAt(namesake, "PUT /v1/catalog/deregister", `{"Node": "apps", "ServiceID": "web-1"}`, 500, "another node name")

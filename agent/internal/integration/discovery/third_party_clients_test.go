@@ -18,7 +18,8 @@ func TestRequestsOfOtherPrograms(t *testing.T) { agenttest.Virtual(t, testReques
 
 func testRequestsOfOtherPrograms(t *testing.T) {
 	a := agenttest.Start(t)
-	// want is a pattern for the status and the body. What its groups match is kept.
+	// step is one request. want is a regular expression for the response's status and body. The
+	// text that its groups match is kept for later requests.
 	type step struct{ request, body, want string }
 	for _, program := range []struct {
 		name  string

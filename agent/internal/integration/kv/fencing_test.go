@@ -78,13 +78,13 @@ func (r *robbery) work(ctx context.Context, agents []*agenttest.Agent, session s
 		a := agents[rand.IntN(len(agents))]
 		if i == robbed {
 			if _, _, err := r.ask(ctx, a, "/v1/session/destroy/"+session); err != nil {
-				robbed++ // the agent may be away
+				robbed++ // the agent may be down
 			}
 		}
 		newest := r.newest.Load()
 		switch body, _, err := r.ask(ctx, a, fmt.Sprintf("/v1/kv/data?lock=lock&fence=%d&flags=%d", fence, i+1)); {
 		case err != nil:
-			robbed = i + 1 // what came of it is not known, so it goes on as if it had been robbed
+			robbed = i + 1 // the outcome is unknown, so continue as if the lock was lost
 		case body == "false":
 			r.refused.Add(1)
 			refused++

@@ -66,7 +66,7 @@ func testThePast(t *testing.T) {
 	_, _, first := askAs(t, leader, "/v1/kv/app/a")
 	between := time.Now().Add(2 * time.Millisecond)
 	for !time.Now().After(between.Add(2 * time.Millisecond)) {
-		askAs(t, leader, "/v1/kv/app/a") // times have milliseconds
+		askAs(t, leader, "/v1/kv/app/a") // lets time pass, because times have only millisecond precision
 	}
 	leader.Put(t, "/v1/kv/app/a", "two")
 	leader.Put(t, "/v1/catalog/register", `{"Node":"m1","Address":"10.0.0.1","Service":{"Service":"web"}}`)

@@ -81,7 +81,7 @@ func testLocksOutlastTheirLeader(t *testing.T) {
 	for range 200 {
 		put(t, client, "/v1/session/renew/"+holder)
 	}
-	if written := lastLogIndex(t, leader) - before; written > 50 { // by other duties
+	if written := lastLogIndex(t, leader) - before; written > 50 { // other leader tasks may write a few entries
 		t.Errorf("200 renewals came with %d entries of the log", written)
 	}
 	began := time.Now()
@@ -119,7 +119,7 @@ func testClientAgentsTellHowLongKeysLive(t *testing.T) {
 		{"", "", ""}, {"?ttl=1h", "3590", "3600"}, {"?ttl=90m", "5390", "5400"}, {"", "", ""}, {"?ttl=1h", "3590", "3600"},
 	} {
 		put(t, client, "/v1/kv/a"+step.query)
-		for range 2 { // the second answer may be one that the agent has kept
+		for range 2 { // the second response may come from the agent's cache
 			response, err := client.Client().Get(client.URL("/v1/kv/a"))
 			if err != nil {
 				t.Fatal(err)

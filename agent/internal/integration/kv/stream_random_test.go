@@ -28,13 +28,14 @@ import (
 var streamChanges = flag.Int("streams", 0, "how many random changes TestStreamsLoseNothing makes while servers fail; 0 is a few")
 
 const (
-	// fewStreamChanges is how many changes are made without the flag.
+	// fewStreamChanges is the number of changes that the test makes without the flag -streams.
 	fewStreamChanges = 100
-	// streamWriters make changes at the same time.
+	// streamWriters is the number of clients that make changes concurrently.
 	streamWriters = 32
-	// lookAgain is between two questions, of which the first failed.
+	// lookAgain is the pause before a failed request is repeated.
 	lookAgain = 50 * time.Millisecond
-	// streamLife is how long a follower keeps a stream on average.
+	// streamLife is the average time for which a client keeps a change stream open before the test
+	// cuts it.
 	streamLife = 300 * time.Millisecond
 )
 
@@ -64,21 +65,21 @@ func (s subject) path() string {
 type edition struct {
 	index uint64
 	rows  map[string]string
-	anew  bool // a stream told it as a state, not as a change
+	anew  bool // the stream sent it as a full state, not as a change
 }
 
 // follower is a client that builds its view of the data from change streams alone. When a stream is
 // cut, the follower resumes it at a random agent.
 type follower struct {
 	query, parameters, token string
-	sleeps                   chan struct{} // full while it has a stream or is held off; nil for one that never rests
+	sleeps                   chan struct{} // full while the client has a stream or is paused; nil if it never pauses
 
 	mu     sync.Mutex
 	p      integration.StreamState
-	told   map[string][]edition // by what is followed, since the last comparison
+	told   map[string][]edition // the versions received since the last comparison, by watch
 	seen   map[string]bool      // IDs of events since the last reset
 	last   integration.Event
-	resets map[string]int // by their reasons without numbers
+	resets map[string]int // counts the resets by reason, with numbers removed
 	wrong  error
 }
 
@@ -95,12 +96,12 @@ func (f *follower) run(ctx context.Context, agents []*agenttest.Agent, r *rand.R
 				f.take(e)
 			}
 			_ = s.Body.Close()
-		} else if strings.HasPrefix(err.Error(), "400") { // others pass
+		} else if strings.HasPrefix(err.Error(), "400") { // other errors are temporary
 			f.mu.Lock()
 			f.wrong = errors.Join(f.wrong, fmt.Errorf("after %+v, a stream was refused: %w", f.last, err))
 			f.mu.Unlock()
 		}
-		<-life.Done() // an agent that is down is not asked over and over
+		<-life.Done() // avoids a tight loop against an agent that is down
 		cut()
 		if f.sleeps != nil {
 			<-f.sleeps
@@ -161,7 +162,7 @@ func (f *follower) compare(watch string, there []edition, last uint64) error {
 	for len(told) > 1 && (told[1].index <= there[0].index || told[1].anew && told[0].index <= there[0].index) {
 		told = told[1:]
 	}
-	at, compared := -1, 0 // the edition that the stream stands at, and how many were compared
+	at, compared := -1, 0 // the stream's current version, and how many were compared
 	for i, v := range told {
 		if v.index > last {
 			break
@@ -205,7 +206,7 @@ type proof struct {
 	*agenttest.Cluster
 	t         *testing.T
 	random    *rand.Rand
-	seed      uint64 // of the next who does something by chance
+	seed      uint64 // seed of the next random generator
 	client    *http.Client
 	followers []*follower
 	marks     int
@@ -267,7 +268,8 @@ func (x *proof) mark() uint64 {
 func (x *proof) awaitFollowers() uint64 {
 	x.t.Helper()
 	index := x.mark()
-	// Every follower watches this key or this instance.
+	// Write a key and an instance. Every client watches at least one of them, so each gets an
+	// event.
 	x.must(http.MethodPut, "/v1/kv/p/0/1", fmt.Sprint(index))
 	x.must(http.MethodPut, "/v1/catalog/register", fmt.Sprintf(`{"Node":"m0","Address":"10.0.0.1","Service":{"ID":"i0","Service":"web","Port":1,"Tags":["t%d"]}}`, index))
 	for n, f := range x.followers {
@@ -387,7 +389,7 @@ func (x *proof) compare(first uint64) {
 		x.random.Shuffle(len(subjects), func(i, j int) { subjects[i], subjects[j] = subjects[j], subjects[i] })
 		subjects = subjects[:len(subjects)/2]
 	}
-	leader, there := x.Leader(), make([][]edition, len(subjects)) // the leader asks nobody how new its view is
+	leader, there := x.Leader(), make([][]edition, len(subjects)) // the leader can read without asking another server
 	var group sync.WaitGroup
 	for i, s := range subjects {
 		group.Go(func() {
@@ -466,7 +468,7 @@ func testStreamsLoseNothing(t *testing.T) {
 	steps, count, each := []step{{name: "an archive is restored", do: x.restore, forgets: true}}, fewStreamChanges, 1
 	if *streamChanges > 0 {
 		steps, count, each = x.troubles(steps), *streamChanges, 2
-		defer debug.SetGCPercent(debug.SetGCPercent(400)) // three histories are much to look through
+		defer debug.SetGCPercent(debug.SetGCPercent(400)) // collect less often, because the servers' histories are large
 	}
 	ctx, end := context.WithCancel(t.Context())
 	var group sync.WaitGroup
@@ -511,7 +513,7 @@ func testStreamsLoseNothing(t *testing.T) {
 type step struct {
 	name    string
 	do      func()
-	forgets bool // the past cannot be read afterwards
+	forgets bool // earlier versions cannot be read afterwards
 }
 
 // restore saves a snapshot, makes some changes, and restores the snapshot.

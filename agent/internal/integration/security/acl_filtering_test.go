@@ -155,7 +155,8 @@ func testEveryAnswerIsDecidedForWhoAsks(t *testing.T) {
 				}
 			}
 		}
-		// Many at once share questions and answers, but never across what they may see.
+		// Concurrent requests share queries and responses, but only if their tokens have the same
+		// permissions.
 		var group sync.WaitGroup
 		for i := range 32 {
 			group.Go(func() {
@@ -168,7 +169,7 @@ func testEveryAnswerIsDecidedForWhoAsks(t *testing.T) {
 		}
 		group.Wait()
 	}
-	// A reader who waits is judged again when a change wakes it.
+	// The ACLs of a blocking query are checked again when a change wakes it.
 	var entries []struct{ ModifyIndex uint64 }
 	if err := leader.GetJSON(t.Context(), "/v1/kv/secret", &entries); err != nil {
 		t.Fatal(err)
@@ -186,7 +187,8 @@ func testEveryAnswerIsDecidedForWhoAsks(t *testing.T) {
 		t.Errorf("the change: %d %v", status, err)
 	}
 	group.Wait()
-	// What an agent lets through without looking is refused by the server that does it.
+	// For these operator requests, the receiving agent checks no ACLs. The server that executes the
+	// request must deny it.
 	_, archive, err := ask(leader, http.MethodGet, "/v1/snapshot", seeing, "")
 	if err != nil || archive == "" {
 		t.Fatalf("no archive: %v", err)

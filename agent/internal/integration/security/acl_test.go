@@ -110,7 +110,7 @@ func logInAndOut(t *testing.T, a *agenttest.Agent) {
 	do(http.MethodPut, "/v1/agent/service/register", own.SecretID, `{"Name": "db"}`, http.StatusForbidden)
 	do(http.MethodPut, "/v1/agent/service/deregister/web", own.SecretID, "", http.StatusOK)
 	do(http.MethodPost, "/v1/acl/logout", own.SecretID, "", http.StatusOK)
-	agenttest.Eventually(t, "the token is worth nothing", func() error { // a client agent is told by its servers
+	agenttest.Eventually(t, "the token is worth nothing", func() error { // a client agent learns of the revocation from its servers
 		status, answer, err := a.Do(t.Context(), http.MethodPut, "/v1/agent/service/register?token="+own.SecretID, strings.NewReader(`{"Name": "web"}`))
 		return errors.Join(err, integration.Check(status == http.StatusForbidden, "%d %s", status, answer))
 	})

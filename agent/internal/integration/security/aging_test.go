@@ -91,7 +91,8 @@ func testAging(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	// The first half fills the bounded caches. In the second, a steady leak would add as much again.
+	// The first half of the run fills the bounded caches. In the second half, the heap must stay
+	// level, whereas a steady leak would keep growing.
 	t.Log("heap in KiB", heap)
 	if settled, last := heap[len(heap)/2-1], heap[len(heap)-1]; last > settled+heapSlack {
 		t.Errorf("the heap grew from %d to %d KiB", settled, last)
@@ -359,7 +360,7 @@ func (c *agingCluster) host(n int, leaves bool) {
 		c.call(a, "PUT agent/leave")
 	}
 	_ = a.Stop()  // the cleanup reports an error
-	a.Agent = nil // which would keep it in the heap
+	a.Agent = nil // otherwise the stopped agent would stay in the heap
 }
 
 // readCached checks whether the agents remember the previous ?cached request for a service.

@@ -259,7 +259,7 @@ func testAuditOfZooKeeper(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	// The log shows the result of each call.
+	// Ignore the results of these calls. The test checks them in the audit log.
 	all := zk.WorldACL(zk.PermAll)
 	conn.Create("/app", nil, 0, all)
 	conn.AddAuth("digest", []byte("muster:"+auditSecret))

@@ -114,7 +114,8 @@ func TestAutoEncrypt(t *testing.T) {
 	stop := restart()
 	awaitHTTPS("/v1/agent/connect/ca/roots")
 
-	// The certificate and the CA both survive a restart, and the client starts first.
+	// Restart both agents, the client agent first. Its certificate and the server's CA must both
+	// survive the restart.
 	if err := server.Stop(); err != nil {
 		t.Fatal(err)
 	}

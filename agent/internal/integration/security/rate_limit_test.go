@@ -59,7 +59,7 @@ func testRequestsAreLimited(t *testing.T) {
 		expect(who, http.MethodGet, "/v1/kv/a", 429, elsewhere)
 		expect(who, http.MethodPut, "/v1/kv/a", 503, "rate limit exceeded for operation that can only be performed by the leader, try again later")
 	}
-	expect(server, http.MethodGet, "/v1/agent/self", 200, "Config") // of the agent itself
+	expect(server, http.MethodGet, "/v1/agent/self", 200, "Config") // an endpoint that the agent serves itself
 	reloadWith(t, server)
 	expect(client, http.MethodPut, "/v1/kv/a", 200, "true")
 

@@ -25,7 +25,8 @@ const (
 	verify   = `tls { internal_rpc { verify_outgoing = true, verify_server_hostname = true, verify_incoming = %t } }`
 	exposed  = `client_addr = "0.0.0.0"`
 	https    = "\nports { https = 8501 }"
-	// protocols is for servers, because client agents relay through real sockets.
+	// protocols enables the etcd, ZooKeeper and xDS ports. Use it only for servers, because a
+	// client agent would relay through real sockets.
 	protocols = `ports { etcd = 2379, zookeeper = 2181, xds = 8502 }`
 )
 
@@ -39,13 +40,15 @@ func TestRemediesKeepAServiceInDNS(t *testing.T) {
 		t.Skip("its clusters take minutes under the race detector; run it without -short")
 	}
 	for name, c := range map[string]struct {
-		// all is the configuration of all agents, and odd that of the agents with these names.
+		// all is the configuration of all agents. odd holds the configuration of individual agents,
+		// by name.
 		all    string
 		odd    map[string]string
 		single bool
 		// own returns further options for each agent.
 		own func(r *rollout, name string) []agenttest.Option
-		// kinds are found before the remedy, and not after it.
+		// kinds lists the kinds of findings that the doctor must report before the remedy is
+		// applied, and must not report afterwards.
 		kinds  []string
 		follow func(*rollout)
 	}{
@@ -300,7 +303,8 @@ func repairJoins(r *rollout) {
 
 	r.repair(start("x2", `datacenter = "other"`), kind, "correct the datacenter", agenttest.HCL(`datacenter = "dc1"`))
 
-	// The originals have the instances, which must survive the departure of their copies.
+	// Start agents that copy another agent's name or node ID, and repair them. The original agents
+	// have the instances, which must stay in DNS when the copies depart.
 	r.repair(start("x3", `node_name = "c1"`), kind, "its own node_name", agenttest.HCL(`node_name = "x3-1"`))
 	r.repair(start("x4", fmt.Sprintf("node_id = %q", r.Clients[1].NodeID())), kind, "the original of a clone",
 		agenttest.OnDisk(filepath.Join(r.spare, "copy")), agenttest.HCL(fmt.Sprintf("node_id = %q", integration.UUID(1))))
@@ -332,7 +336,8 @@ func correctAddresses(r *rollout) {
 	r.settle()
 	r.await("wrong-advertise-address", false)
 
-	// Working members change their addresses, as the remedy for a lost address asks.
+	// Restart a healthy client agent and the leader at new addresses, which is the doctor's remedy
+	// for a lost address.
 	r.expect(2)
 	r.whileStopped(r.Clients[0], func() {}, host("x2"))
 	r.whileStopped(r.Leader(), func() {}, host("x3"))

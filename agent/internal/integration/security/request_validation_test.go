@@ -75,7 +75,7 @@ func TestAgentRefuses(t *testing.T) {
 		noCheck    = `". Ensure that the check ID is passed, not the check name.`
 	)
 	refusals := []refusal{
-		// Paths and methods.
+		// Unknown paths and methods.
 		{"GET /v1/nothing", "", 404, "Invalid URL path: not a recognized HTTP API endpoint\n"},
 		{"GET /nothing", "", 404, "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n"},
 		{"POST /v1/kv/a", "x", 405, "method POST not allowed"},
@@ -85,7 +85,7 @@ func TestAgentRefuses(t *testing.T) {
 		{"GET /v1/kv/a%07", "", 400, "Character 2 of \"a\\a\" is U+0007, which is not printable"},
 		{"GET /v1/catalog/nodes?a=%zz", "", 500, "Cannot read the query string: …"},
 		{"GET /v1/agent/host", "", 403, "Endpoint is blocked by agent configuration"},
-		// How fresh, and for how long.
+		// Invalid datacenters, consistency modes and parameters of blocking queries.
 		{"GET /v1/kv/a?dc=nowhere", "", 500, "No path to datacenter"},
 		{"PUT /v1/kv/a?dc=nowhere", "1", 500, "No path to datacenter"},
 		{"GET /v1/catalog/services?dc=nowhere", "", 500, "No path to datacenter"},
@@ -100,7 +100,7 @@ func TestAgentRefuses(t *testing.T) {
 		{"GET /v1/agent/service/redis?hash=x&wait=10", "", 400, "Invalid wait time"},
 		{"GET /v1/kv/a?ns=x", "", 400, `Invalid query parameter: "ns" - Namespaces are a Consul Enterprise feature`},
 		{"GET /v1/catalog/nodes?partition=x", "", 400, `Invalid query parameter: "partition" - Partitions are a Consul Enterprise feature`},
-		// Filters.
+		// Invalid filter expressions.
 		{"GET /v1/catalog/nodes?filter=Colour==x", "", 500, filter + `Selector "Colour" is not valid`},
 		{"GET /v1/catalog/services?filter=Service==x", "", 500, filter + `Selector "Service" is not valid`},
 		{"GET /v1/catalog/service/none?filter=ServicePort==x", "", 500, filter + `Failed to coerce value "x" for selector "ServicePort": …`},
@@ -113,7 +113,7 @@ func TestAgentRefuses(t *testing.T) {
 		{"GET /v1/agent/services?filter=Nope==x", "", 500, filter + `Selector "Nope" is not valid`},
 		{"GET /v1/agent/members?filter=Nope==x", "", 500, filter + `Selector "Nope" is not valid`},
 		{"GET /v1/agent/checks?filter=Nope==x", "", 500, `Selector "Nope" is not valid`},
-		// Keys.
+		// Invalid requests to the KV store.
 		{"GET /v1/kv/", "", 400, "Missing key name"},
 		{"PUT /v1/kv/", "1", 400, "Missing key name"},
 		{"DELETE /v1/kv/", "", 400, "Missing key name"},
@@ -127,7 +127,7 @@ func TestAgentRefuses(t *testing.T) {
 		{"PUT /v1/kv/a?cas=1&acquire=x", "1", 400, "Conflicting flags: acquire=x&cas=1\n"},
 		{"DELETE /v1/kv/a?cas=1&recurse", "", 400, "Conflicting flags: cas=1&recurse=\n"},
 		{"PUT /v1/kv/a", strings.Repeat("x", 524289), 413, "Request body(524289 bytes) too large, max size: 524288 bytes. See limits.kv_max_value_size."},
-		// The catalog.
+		// Invalid requests to the catalog.
 		{register, "", 400, "Request decode failed: EOF"},
 		{register, "[]", 400, "Request decode failed: json: cannot unmarshal …"},
 		{register, `{"Node":"n","Address":"a","Colour":1}`, 400, `Request decode failed: json: unknown field "Colour"`},
@@ -160,13 +160,13 @@ func TestAgentRefuses(t *testing.T) {
 		{"GET /v1/catalog/service/", "", 400, "Missing service name"},
 		{"GET /v1/catalog/node/", "", 400, "Missing node name"},
 		{"GET /v1/catalog/node-services/", "", 400, "Missing node name"},
-		// Health.
+		// Invalid health queries.
 		{"GET /v1/health/service/", "", 400, "Missing service name"},
 		{"GET /v1/health/checks/", "", 400, "Missing service name"},
 		{"GET /v1/health/node/", "", 400, "Missing node name"},
 		{"GET /v1/health/state/", "", 400, "Missing check state"},
 		{"GET /v1/health/service/web?passing=x", "", 400, "Invalid value for ?passing"},
-		// The agent's services.
+		// Invalid requests about the agent's services.
 		{service, "", 400, "Request decode failed: EOF"},
 		{service, `{"Name":"x","Namespace":""}`, 400, `Request decode failed: json: unknown field "Namespace"`},
 		{service, `{"Name":"x","Port":"80"}`, 400, "Request decode failed: json: cannot unmarshal …"},
@@ -198,7 +198,7 @@ func TestAgentRefuses(t *testing.T) {
 		{"GET /v1/agent/health/service/name/", "", 500, "Missing service Name"},
 		{"GET /v1/agent/health/service/id/none?format=text", "", 404, "ServiceId none not found"},
 		{"GET /v1/agent/health/service/name/none?format=text", "", 404, "ServiceName none Not Found"},
-		// The agent's checks.
+		// Invalid requests about the agent's checks.
 		{check, "", 400, "Request decode failed: EOF"},
 		{check, `{"Name":"c","TTL":"1s","CheckID":"c"}`, 400, `Request decode failed: json: unknown field "CheckID"`},
 		{check, `{"TTL":"1s"}`, 400, "Missing check name"},
@@ -221,7 +221,7 @@ func TestAgentRefuses(t *testing.T) {
 		{"PUT /v1/agent/check/update/service:redis", "", 400, "Request decode failed: EOF"},
 		{"GET /v1/agent/members?segment=x", "", 500, "Network segments are not supported in this version of Consul"},
 		{"GET /v1/agent/members?segment=x&wan=1", "", 400, "Cannot provide a segment with wan=true"},
-		// Access control and the mesh, which are not there.
+		// Requests for ACLs and the service mesh, which this agent does not have enabled.
 		{"GET /v1/acl/tokens", "", 401, "ACL support disabled"},
 		{"PUT /v1/agent/token/default", "{}", 401, "ACL support disabled"},
 		{"GET /v1/connect/ca/roots", "", 500, "Connect must be enabled in order to use this endpoint"},
@@ -233,7 +233,7 @@ func TestAgentRefuses(t *testing.T) {
 			t.Errorf("%s %.200s\n got %d %q\nwant %d %q", r.request, r.send, status, body, r.status, r.says)
 		}
 	}
-	// What was refused has changed nothing.
+	// The rejected requests must not have changed any key.
 	if _, after := ask(t, client, a.URL(""), "GET /v1/kv/?recurse", ""); after != before {
 		t.Errorf("the keys were %s and are %s", before, after)
 	}
@@ -295,7 +295,8 @@ func TestHeadersAreBounded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Of a header that was not read to its end, the rest ends the connection.
+		// Close the body without reading it. If the agent has not read an oversized header to its
+		// end, the unread rest resets the connection.
 		_ = response.Body.Close()
 		if response.StatusCode != want {
 			t.Errorf("a header of %d bytes: got %d, want %d", size, response.StatusCode, want)

@@ -46,7 +46,8 @@ type rollout struct {
 	// names has the service's name at each agent. A lookup or a restart holds the agent's entry in busy.
 	names map[*agenttest.Agent]string
 	busy  map[*agenttest.Agent]chan struct{}
-	// broken is an agent whose DNS fails because of the fault, rather than its remedy.
+	// broken is an agent whose DNS is expected to fail, because of the misconfiguration under test
+	// and not because of its remedy.
 	broken *agenttest.Agent
 	// primary is the server of the primary datacenter, if that is another one.
 	primary *agenttest.Agent

@@ -93,7 +93,7 @@ func TestTLSRefusals(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		tls  *tls.Config
-		// raft has the client speak as a server.
+		// raft makes the client open the connection as another server would for Raft.
 		raft       bool
 		says, logs string
 	}{

@@ -25,7 +25,8 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		defer b.resize(1200)
 		b.open("#/access")
 		b.until(`one('input[type=password]')`)
-		// Fill and submit in one tick, as a password manager may.
+		// Fill in the field and submit the form without any event in between, as a password manager
+		// may.
 		b.call("Runtime.evaluate", evaluate(fmt.Sprintf(`Object.assign(one('input[type=password]'), {value: %q}).form.requestSubmit()`, secret)))
 		b.until(`one('h1', 'Logged in')`)
 	}

@@ -18,7 +18,7 @@ func listConsumers(t *testing.T, b *browser) {
 	b.until(`one('.instance', 'web-1') && one('.consumers button', 'List consumers')`)
 	b.until(`!performance.getEntriesByType('resource').some((e) => e.name.includes('/v1/consumers'))`)
 	b.click(".consumers button", "List consumers")
-	b.until(`one('.consumers', 'No consumer is recorded')`) // the page itself is none
+	b.until(`one('.consumers', 'No consumer is recorded')`) // the Web UI itself does not count as a consumer
 
 	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, a.URL("/v1/health/service/web"), nil)
 	request.Header.Set("User-Agent", markup)

@@ -22,7 +22,8 @@ func usePageWithDatacenters(t *testing.T, b *browser) {
 	visit := func(path string) { b.call("Page.navigate", map[string]any{"url": local.URL(path)}) }
 	choose := func(dc string) {
 		b.until(fmt.Sprintf(`one('select', %q) && one('select', '(local)')`, dc))
-		// The navigation may destroy the page before it replies.
+		// Ignore an error, because switching the datacenter may unload the page before the browser
+		// replies.
 		_, _ = b.try("Runtime.evaluate", evaluate(fmt.Sprintf(`Object.assign(all('select.datacenter')[0], {value: %q}).dispatchEvent(new Event('change'))`, dc)))
 	}
 	t.Cleanup(func() { b.call("Page.navigate", map[string]any{"url": "about:blank"}) })

@@ -112,7 +112,8 @@ func readDetails(t *testing.T, b *browser) {
 		b.expectNoOverflow()
 	})
 	b.run(t, "a second failure has its own duration", func(t *testing.T) {
-		// A service's only instance would be expanded.
+		// Register a second instance, because the page would automatically expand a service's only
+		// instance.
 		a.Put(t, "/v1/catalog/register", `{"Node": "a", "Address": "10.1.0.1", "Service": {"Service": "db", "ID": "db-2"}}`)
 		b.open("#/services/db")
 		for range 2 {
@@ -128,7 +129,7 @@ func readDetails(t *testing.T, b *browser) {
 		expect(".is-key", "server|port|url|hosts|tls|steps|run|html")
 		expect(".is-comment", "# settings|# public")
 		expect(".is-literal", "8080|true")
-		b.until(fmt.Sprintf(`one('pre.value').innerText === %q`, yamlValue)) // as it is copied
+		b.until(fmt.Sprintf(`one('pre.value').innerText === %q`, yamlValue)) // the text that the user would copy
 		b.until(`all('.line').length === 10 && !one('img')`)
 	})
 	b.run(t, "authors", func(t *testing.T) {

@@ -46,7 +46,8 @@ func readDeadLeader(t *testing.T, b *browser) {
 	b.until(`one('h1', 'Server ` + dead.Name + ` is down') && one('.head .warning', 'If another server fails') && one('.doctor li > b', 'has failed')`)
 	b.screenshot("verdict-dead-leader.png")
 
-	// A new server is alive without statistics too briefly to observe, so the page gets a changed response.
+	// Make the page's fetch report every server as alive. A real new server is alive without
+	// statistics too briefly for the test to observe.
 	b.eval(`((original) => {
 		window.fetch = async (url, options) => {
 			const response = await original(url, options);

@@ -32,7 +32,7 @@ var groupedReport = fmt.Sprintf(`{"Datacenter": "dc1", "Findings": [{}], "Notes"
 // overviewProxy stands in for an agent whose servers are old, have no leader or do not respond.
 type overviewProxy struct {
 	agent                         *agenttest.Agent
-	report                        atomic.Value // the doctor's; empty denies the request
+	report                        atomic.Value // the doctor's report; empty denies the request
 	examinations                  atomic.Int32
 	limited, leaderless, noServer atomic.Bool
 }
