@@ -23,6 +23,10 @@ type writeOutcome struct {
 
 // write executes op, if possible in one Raft log entry with the concurrent writes of other clients.
 // size is the size of the request in bytes.
+//
+// Only writes of single keys with the same token share an entry, and only while no rate limit
+// applies. Each write keeps its own revision and its own result. The entry records the client of
+// its first write as its origin.
 func (s *server) write(ctx context.Context, op etcd.Op, size int) (*etcd.Result, error) {
 	if op.Batchable() && op.Check() == nil {
 		token, err := s.token(ctx)
@@ -50,8 +54,8 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 	}
 	batcher, ok := s.Store.(Batcher)
 	if _, led := s.Cluster.Leader(); !ok || !led || !batcher.MayBatch() {
-		// Each write is sent on its own instead. A write that must wait for a leader then stops
-		// waiting when its call is canceled.
+		// Return zero outcomes, so that each caller sends its write on its own. A write that must
+		// wait for a leader then stops waiting when its own call is canceled.
 		return outcomes, nil
 	}
 	batch := &etcd.Batch{Ops: make([]etcd.Op, 0, len(writes))}
@@ -69,15 +73,16 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 	switch mvcc.CodeOf(err) {
 	case 0:
 	case mvcc.Denied, mvcc.DiskFull, mvcc.NotUpgraded:
-		// The refusal may apply to only some of the writes, so retry each on its own.
+		// The leader's refusal of the batch may apply to only some of its writes, so let each
+		// caller retry its write on its own.
 		return outcomes, nil
 	case mvcc.Expired:
 		// The batch was delayed or lost, and was not applied. Retry each write on its own, because
 		// some callers may have given up since.
 		return outcomes, nil
 	case mvcc.RetryLater, mvcc.RetryElsewhere:
-		// The leader's rate limit was charged only to the batch's first client, so retry each write
-		// on its own.
+		// The leader charged the whole batch to the rate limit of its first client. The other
+		// clients may be within their limits, so let each caller retry its write on its own.
 		return outcomes, nil
 	default:
 		return nil, err

@@ -20,6 +20,9 @@ const http2Start = "PRI "
 
 // accept accepts connections from l until ctx is done. It passes HTTP/2 connections to rpc, and all
 // others to web.
+//
+// gRPC is not served through net/http with grpc.Server.ServeHTTP, because the scheduling there can
+// starve watches.
 func (s *server) accept(ctx context.Context, l net.Listener, rpc, web *connQueue) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()

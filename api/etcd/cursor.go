@@ -13,7 +13,8 @@ type watch struct {
 	selection
 	// start is the requested start revision, or zero.
 	start int64
-	// from is the first revision that the watch needs from its cursor.
+	// from is the first revision whose events the watch must receive from the cursor that serves
+	// it.
 	from int64
 
 	fragment, progress bool
@@ -63,13 +64,15 @@ type delivery struct {
 	events []event
 }
 
-// cursor reads the history for a set of watches.
+// cursor is a position in the store's history of changes, from which a set of watches reads its
+// events. Past and new events are read in the same way, so no watch needs a queue.
 type cursor struct {
 	// next is the first revision that has not been read.
 	next    int64
 	watches spanIndex
 	// changed and changedUntil let the cursor skip revisions. Of the revisions below changedUntil,
-	// only those listed in changed affect a watched key.
+	// only those listed in changed affect a watched key. A watch on few keys therefore need not
+	// scan the whole history.
 	changed      []int64
 	changedUntil int64
 }
@@ -79,7 +82,9 @@ func (c *cursor) add(w *watch) {
 	c.watches.add(w)
 }
 
-// read advances the cursor by a bounded number of whole revisions, and returns their events.
+// read advances the cursor by a bounded number of whole revisions, and returns their events. A
+// batch never ends in the middle of a revision, so deleting many keys at once produces one large
+// batch.
 func (c *cursor) read(t *etcd.Table) []delivery {
 	var b eventBatch
 	for c.skipUnchanged(); !c.watches.empty() && c.next <= t.Revision(); c.skipUnchanged() {

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/kv/etcd"
 )
 
-// The dispatcher can advance between a stream's last read and the registration of its watch.
+// The dispatcher can advance between a stream's last read of the history and the registration of
+// its new watch. The watch must still receive the revisions in between.
 func TestNewWatchGetsRevisionsDispatchedBeforeIt(t *testing.T) {
 	for _, dispatched := range []int{1, 2} {
 		withRig(t, func(r *rig) {

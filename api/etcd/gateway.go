@@ -21,7 +21,8 @@ import (
 	"github.com/muster-sd/muster/agent/memory"
 )
 
-// routeGateway serves the gRPC handlers as JSON over HTTP.
+// routeGateway serves the gRPC handlers as JSON over HTTP. It calls the generated handlers through
+// the same interceptors as gRPC does, so it needs only the table that maps methods to URL paths.
 func (s *server) routeGateway(mux *http.ServeMux) {
 	add := func(method string, handler http.HandlerFunc) {
 		for _, path := range []string{methods[method].path, methods[method].alias} {
@@ -53,8 +54,8 @@ func (s *server) unaryGateway(m grpc.MethodDesc) http.HandlerFunc {
 			return
 		}
 		reservation, err := call.reserve(proto.Size(response.(proto.Message)), false)
-		// The request has already been executed. A timeout is the error that does not claim
-		// otherwise.
+		// If there is no memory for the response, report a timeout. The request has already been
+		// executed, and any other error would suggest that it had no effect.
 		if err != nil {
 			writeError(w, rpctypes.ErrGRPCTimeout)
 			return

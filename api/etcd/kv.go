@@ -20,7 +20,8 @@ func (s *server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespon
 	return rangeResponse(s.header(result.Revision), result, op.Range), nil
 }
 
-// RangeStream sends a range in chunks. Only the last has the header and the count.
+// RangeStream sends the keys of a range in several messages. Only the last message has the response
+// header and the count of keys.
 func (s *server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
 	op := rangeOp(r)
 	result, err := s.readOp(stream.Context(), op, r.Serializable)
@@ -79,7 +80,8 @@ func (s *server) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, er
 	return txnResponse(s.header(result.Revision), op.Txn, result), nil
 }
 
-// Compact ignores the physical flag: no read depends on the removal of compacted rows.
+// Compact compacts the store's history. It ignores the request's physical flag, which asks to wait
+// until the compacted rows are removed, because no read depends on that removal.
 func (s *server) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	result, err := s.apply(ctx, &etcd.Compact{Revision: r.Revision})
 	if err != nil {

@@ -81,7 +81,8 @@ func (s *server) resign(ctx context.Context, r lockMessage) (lockMessage, error)
 
 // asLeader executes the operation that build returns, provided that the election leader's key in
 // the request still exists. Otherwise it returns the error lost, or succeeds without a change if
-// lost is nil.
+// lost is nil. Unlike etcd, it grants no lease for a Resign request that has none, because nothing
+// would refer to that lease.
 func (s *server) asLeader(ctx context.Context, r lockMessage, lost error, build func(key string, lease int64) (etcd.Op, error)) (lockMessage, error) {
 	leader := lockMessage{r.field("leader").Message()}
 	if !leader.IsValid() {
@@ -123,7 +124,11 @@ func (s *server) leader(ctx context.Context, r lockMessage) (lockMessage, error)
 	return newLockMessage("LeaderResponse", s.header(result.Revision), keyValue(result.Versions[0])), nil
 }
 
-// observe sends the leader's key whenever the leader or its value changes.
+// observe implements the Observe call of the Election service. It sends the key of the election's
+// leader whenever the leader or its value changes.
+//
+// observe reads the key that is now the oldest, instead of replaying the history. Unlike etcd, it
+// can therefore skip the last values of a leader that was replaced before they were read.
 func (s *server) observe(stream grpc.ServerStream) error {
 	ctx, r := stream.Context(), newLockMessage("LeaderRequest")
 	if err := stream.RecvMsg(r.Interface()); err != nil {
@@ -172,7 +177,15 @@ func (s *server) observe(stream grpc.ServerStream) error {
 
 // contend enters the caller into the queue for a lock or an election, and waits until the caller's
 // key is the oldest. It creates the key if necessary. For an existing key, it updates the value
-// unless value is nil. It returns the error lost if the key is deleted during the wait.
+// unless value is nil.
+//
+// If the key is deleted during the wait, contend returns the error lost at once, because a
+// candidate without a key cannot be the leader. etcd instead keeps such a call waiting, and later
+// reports that it has won.
+//
+// Two calls with the same name and lease use the same key. A failed call therefore deletes the key
+// only if it cannot be a lock that the other call holds. Otherwise the key stays until the client
+// repeats the call and unlocks, or until its lease expires, as in etcd.
 func (s *server) contend(ctx context.Context, name string, lease int64, value []byte, lost error) (own *etcd.Version, revision int64, err error) {
 	release, err := s.admitOpenCall(ctx)
 	if err != nil {
@@ -185,9 +198,10 @@ func (s *server) contend(ctx context.Context, name string, lease int64, value []
 	key := fmt.Sprintf("%s/%x", name, lease)
 	put, get := etcd.Op{Put: &etcd.Put{Key: key, Value: value, Lease: lease}}, etcd.Op{Range: &etcd.Range{Span: etcd.Span{Key: key}}}
 	enter := ifCreated(key, 0, put, get)
-	// Write the key even if it exists, to change its mod revision. An earlier call with the same
-	// lease that gives up deletes the key only if it is unmodified, and so cannot release this
-	// call's lock.
+	// Write the key even if it exists, to change its mod revision. The client keeps its place in
+	// the queue. An earlier call with the same lease that gives up deletes the key only if it is
+	// unmodified, and so cannot release this call's lock. etcd writes the key only if its value has
+	// changed.
 	enter.Txn.Else = []etcd.Op{{Put: &etcd.Put{Key: key, Value: value, Lease: lease, KeepValue: value == nil}}, get}
 	result, err := s.writeWithRetry(ctx, enter, &pb.PutRequest{Key: []byte(key), Value: value})
 	if err != nil {
@@ -205,6 +219,9 @@ func (s *server) contend(ctx context.Context, name string, lease int64, value []
 
 // abandon deletes the key of a call that has stopped waiting. If the deletion fails, the key
 // remains until its lease expires.
+//
+// If the client's ACL token has been deleted meanwhile, the deletion with that token is denied.
+// abandon then uses [etcd.Abandon], which needs no permission.
 func (s *server) abandon(ctx context.Context, own *etcd.Version) {
 	c := &etcd.Abandon{Key: own.Key, CreateRevision: own.CreateRevision, ModRevision: own.ModRevision}
 	if _, err := s.apply(ctx, c.Write()); mvcc.CodeOf(err) == mvcc.Denied {
@@ -252,6 +269,9 @@ func (s *server) writeWithRetry(ctx context.Context, op etcd.Op, request *pb.Put
 // awaitTurn waits until own, the caller's key, is the oldest key of the lock or election. It then
 // confirms with a linearizable read that own still exists. It keeps waiting across changes of the
 // Raft leader. waited reports whether an older key was ever seen ahead of own.
+//
+// It watches only own and the key directly ahead of it, so the release of a lock does not wake the
+// whole queue.
 func (s *server) awaitTurn(ctx context.Context, name string, own *etcd.Version, lost error) (revision int64, waited bool, err error) {
 	var changes mvcc.Watch
 	defer changes.Reset()
@@ -279,7 +299,8 @@ func (s *server) awaitTurn(ctx context.Context, name string, own *etcd.Version, 
 		case !exists(t, own):
 			return false, lost
 		case ahead == nil || !exists(t, ahead):
-			// Scan the queue only at first, and whenever the key ahead has disappeared.
+			// Look for the key directly ahead of the caller's key. That scans the queue, so do it
+			// only at the start, and whenever the key ahead has disappeared.
 			result, err := t.Read(&etcd.Read{Op: previous})
 			if err != nil {
 				return false, err

@@ -46,7 +46,8 @@ func (s *server) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.M
 
 // status returns the store's status. It adds a NOSPACE alarm if the store has reached its quota or
 // the servers are out of memory. It checks no permission, because clients use the status to probe
-// endpoints.
+// endpoints. The alarm ends without operator action as soon as the store has shrunk below the
+// quota.
 func (s *server) status(ctx context.Context, mode mvcc.Mode) (*etcd.Status, error) {
 	t, err := s.Store.Table(ctx, mode, nil)
 	if err != nil {

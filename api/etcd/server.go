@@ -35,7 +35,7 @@ type server struct {
 	writes     coalesce.Batcher[queuedWrite, writeOutcome]
 	dispatcher dispatcher
 	monitors   monitors
-	// running is canceled when the server has stopped.
+	// running is a context that is canceled when the server has stopped.
 	running context.Context
 }
 

@@ -24,7 +24,8 @@ import (
 // watch, and a progress notification for the whole stream.
 const noWatchID = -1
 
-// watchStream serves one Watch call on one goroutine, which keeps its responses in order.
+// watchStream serves one Watch call on one goroutine, which keeps its responses in order. A
+// progress notification therefore cannot overtake an event of the revision that it reports.
 type watchStream struct {
 	*server
 	ctx    context.Context
@@ -34,8 +35,9 @@ type watchStream struct {
 	nextID   int64
 	keyBytes int
 	group    memory.Group // the memory quota that the watches are charged to
-	// shared is the cursor of all watches that have caught up with the history. Each watch in
-	// lagging has its own cursor, and those watches take turns to read one batch.
+	// shared is the cursor of all watches that have caught up with the store's history. A watch
+	// that is still reading past events is in lagging, and has its own cursor. The lagging watches
+	// take turns to read one batch of events.
 	shared  *cursor
 	lagging []*watch
 
@@ -102,8 +104,8 @@ func (ws *watchStream) caughtUp() bool {
 	return len(ws.lagging) == 0 && ws.shared.next > ws.current.Revision
 }
 
-// step handles a request, which may be nil, and sends one batch for the shared cursor and
-// one for the first lagging watch.
+// step handles a request of the client, which may be nil. It then sends one batch of events for the
+// watches that have caught up, and one for the first watch that is still reading past events.
 func (ws *watchStream) step(request *pb.WatchRequest) error {
 	live, past, err := ws.collect(request)
 	if err != nil {

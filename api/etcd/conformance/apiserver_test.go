@@ -64,7 +64,8 @@ func TestKubeAPIServer(t *testing.T) {
 	if listed := listInPages(t, client, configMaps); !slices.Equal(listed, created) {
 		t.Errorf("listed %v, want %v", listed, created)
 	}
-	// A consistent list of an unchanged resource needs a watch progress notification.
+	// List a resource that has not changed. kube-apiserver can serve such a consistent list only
+	// after a progress notification on its watch.
 	check(t, request(testContext(t), client, "GET", url+"/api/v1/secrets", "", nil))
 	eventually(t, func(ctx context.Context) error { return request(ctx, client, "GET", url+"/readyz", "", nil) })
 }

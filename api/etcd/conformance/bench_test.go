@@ -176,7 +176,7 @@ func (p *product) fanOut(b *testing.B, streams int, u *usage) {
 	})
 }
 
-// usage sums a product's measurements.
+// usage holds the totals of the measurements of one product, Muster or etcd.
 type usage struct{ operations, seconds, cpuSeconds float64 }
 
 func (u *usage) measure(b *testing.B, p *product, work func() int64) {

@@ -75,7 +75,8 @@ func TestDifferentialLockWaiters(t *testing.T) {
 		p.do(&pb.DeleteRangeRequest{Key: []byte("n/3")})
 		third.next()
 
-		// Any key below the name is a contender, such as that of a client-side recipe or of a nested name.
+		// Any key below the lock's name competes for the lock, such as the key of a client-side
+		// lock recipe or of a lock with a nested name.
 		p.call(lock("n/nested", 1))
 		p.call(unlock("n/2"))
 		revoked.next()
@@ -91,7 +92,8 @@ func TestDifferentialLockExpiry(t *testing.T) {
 	withLockPairs(t, func(p lockPair) {
 		p.call(lock("n", 1))
 		waiter := p.enqueue(lock("n", 2), 2)
-		// The key gets its short lease last, so that no comparison of keys races with the expiry.
+		// Attach the holder's key to a short lease only now, so that the lease cannot expire during
+		// an earlier comparison of the two servers' keys.
 		p.do(&pb.LeaseGrantRequest{ID: 6, TTL: 5})
 		p.do(&pb.PutRequest{Key: []byte("n/1"), Lease: 6})
 		waiter.next()
@@ -199,7 +201,8 @@ func TestDifferentialLockWithoutLease(t *testing.T) {
 	})
 }
 
-// A repeated call returns the same key, which keeps its place. Only Muster writes the key again; see ../DESIGN.md.
+// A repeated call returns the same key, which keeps its place in the queue. Only Muster writes the
+// key again, so that an earlier canceled call cannot delete it.
 func TestDifferentialRepeatedLock(t *testing.T) {
 	withLockPairs(t, func(p lockPair) {
 		p.call(campaign("changed", 1, "a"))

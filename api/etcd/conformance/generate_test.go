@@ -18,7 +18,7 @@ func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choic
 
 func (g *generator) oneIn(n int) bool { return g.IntN(n) == 0 }
 
-// rarely returns value once in n calls, and otherwise zero.
+// rarely returns value with a probability of 1 in n, and otherwise zero.
 func (g *generator) rarely(n int, value int64) int64 {
 	if g.oneIn(n) {
 		return value
@@ -26,7 +26,8 @@ func (g *generator) rarely(n int, value int64) int64 {
 	return 0
 }
 
-// key returns one of twelve keys. With more, etcd sorts equal elements in an unspecified order.
+// key returns one of twelve keys at random. With more keys, etcd would sort equal elements in an
+// unspecified order, and its responses could not be compared.
 func (g *generator) key() []byte {
 	return []byte(pick(g, "\x00", "a", "a\x00", "a\x00\x01", "a/", "a/1", "a/2", "a0", "a\xff", "b", "é", "\xff\xff"))
 }

@@ -124,7 +124,7 @@ func (p lockPair) call(request proto.Message) int64 {
 
 func allKeys() *pb.RangeRequest { return &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}} }
 
-// awaitKeys waits until both servers have a number of keys, and compares them.
+// awaitKeys waits until both etcd and Muster have count keys, and then compares their keys.
 func (p lockPair) awaitKeys(count int64) {
 	p.t.Helper()
 	for _, conn := range []*grpc.ClientConn{p.etcd, p.muster} {

@@ -56,7 +56,8 @@ func (w *watchPair) finish(revision int64) (events int) {
 
 func isControl(r *pb.WatchResponse) bool { return r.Created || r.Canceled }
 
-// watchStream merges the events of each watch, because servers may batch them differently.
+// watchStream is a client's Watch stream. It merges all events of each watch into one response,
+// because etcd and Muster may divide the events into responses differently.
 type watchStream struct {
 	pb.Watch_WatchClient
 	t        *testing.T

@@ -57,7 +57,8 @@ func newPodStore(t *testing.T) *podStore {
 	check(t, errors.Join(example.AddToScheme(scheme), examplev1.AddToScheme(scheme)))
 	s.codec.Codec = serializer.NewCodecFactory(scheme).LegacyCodec(examplev1.SchemeGroupVersion)
 
-	// With a client of its own, the compactor's reads are not recorded.
+	// Give the compactor its own client, so that its reads are not counted among the recorded
+	// requests of the test.
 	compactor := etcd3.NewCompactor(connect(t, nodes[0].endpoint), 0, clock.RealClock{}, nil)
 	t.Cleanup(compactor.Stop)
 	leases, versioner := etcd3.NewDefaultLeaseManagerConfig(), storage.APIObjectVersioner{}
@@ -154,7 +155,8 @@ func (c *breakableCodec) Decode(data []byte, kind *schema.GroupVersionKind, into
 	return c.Codec.Decode(data, kind, into)
 }
 
-// corruptObjectError provokes an error whose type etcd3 does not export.
+// corruptObjectError returns the error that package etcd3 reports for a corrupt object. It provokes
+// that error, because the package does not export its type.
 func corruptObjectError(ctx context.Context) error {
 	var s podStore
 	s.unreadable.Store(true)

@@ -19,7 +19,8 @@ import (
 
 type storageTest func(context.Context, *testing.T, *podStore)
 
-// plain adapts a test that needs only one of the interfaces that podStore implements.
+// plain converts a storage test to a storageTest. The test's last parameter may be any interface
+// that podStore implements.
 func plain[Store any](test func(context.Context, *testing.T, Store)) storageTest {
 	return func(ctx context.Context, t *testing.T, s *podStore) { test(ctx, t, any(s).(Store)) }
 }
