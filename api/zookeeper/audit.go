@@ -87,7 +87,8 @@ func (c *conn) auditWrite(w *write, confirmed bool) {
 	verbs := map[znode.Verb]string{znode.Create: "create ", znode.Delete: "delete ", znode.SetData: "set_data ", znode.Check: "check "}
 	for i, op := range w.ops {
 		name := op.Path
-		// The operation has no path, for example because an earlier part of the multi was rejected.
+		// Skip an operation without a path. That happens, for example, if an earlier part of the
+		// multi request was rejected.
 		if name == "" {
 			continue
 		}

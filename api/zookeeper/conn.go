@@ -55,7 +55,8 @@ type conn struct {
 	out   jute.Encoder
 }
 
-// errSessionEnded closes a connection whose session was closed, expired or moved.
+// errSessionEnded is the reason for closing a connection whose session was closed, has expired, or
+// has moved to another connection.
 var errSessionEnded = errors.New("the session has ended or moved")
 
 func (s *Server) serveConn(ctx context.Context, socket net.Conn) {
@@ -203,7 +204,8 @@ func (c *conn) execute(r *jute.Request) error {
 // xidPing identifies the reply to a ping.
 const xidPing = -2
 
-// sync waits until the hub's tree has every write committed before the call.
+// sync waits until the tree that this server's connections read contains every write that was
+// committed before the call.
 func (c *conn) sync() error {
 	return c.callLeader(func() (int64, error) { return c.server.config.Store.Sync(c.ctx) })
 }

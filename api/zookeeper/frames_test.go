@@ -19,7 +19,7 @@ func TestFramesShareNoTLSRecord(t *testing.T) {
 	defer near.Close()
 	frames := []string{"\x00\x00\x00\x03one", "\x00\x00\x00\x05three"}
 	go func() {
-		defer far.Close() // the reader reports a failure
+		defer far.Close() // if the write fails, the test's read then fails too
 		_ = writeFrames(tls.Server(far, &tls.Config{Certificates: []tls.Certificate{cert}}), []byte(strings.Join(frames, "")))
 	}()
 	client := tls.Client(near, &tls.Config{InsecureSkipVerify: true})

@@ -30,11 +30,12 @@ type hub struct {
 	watches  watchIndex
 }
 
-// update is a version of the tree that is not published yet.
+// update is a new version of the tree, with the watch events that led to it. It waits in the hub's
+// queue until the dispatcher publishes it to the connections.
 type update struct {
 	tree   *znode.Table
 	events []znode.Event
-	// lost is the reason why the events are incomplete, or nil.
+	// lost is nil if events is complete. Otherwise it is the reason why events are missing.
 	lost error
 }
 
@@ -106,7 +107,7 @@ func (h *hub) current() (*znode.Table, <-chan struct{}) {
 	return h.tree, h.advanced
 }
 
-// await waits until the published tree has reached a zxid.
+// await waits until the tree that connections read has reached the given transaction ID (zxid).
 func (h *hub) await(ctx context.Context, zxid int64) error {
 	for {
 		tree, advanced := h.current()
@@ -121,8 +122,8 @@ func (h *hub) await(ctx context.Context, zxid int64) error {
 	}
 }
 
-// attach registers a connection. It returns false instead if the session has already ended or moved
-// to another connection.
+// attach registers a connection with the hub. It returns false instead if the connection's session
+// has already ended or moved to another connection.
 func (h *hub) attach(c *conn) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

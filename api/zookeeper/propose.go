@@ -56,8 +56,9 @@ func (c *conn) submit(p *proposal, bytes int) (znode.Written, error) {
 	if p.ctx.Err() != nil {
 		return znode.Written{}, context.Cause(p.ctx)
 	}
-	// The shared entry did not execute the writes, so send them on their own. They can then wait
-	// for a leader, because the wait ends when their connection does.
+	// The log entry that was shared with other connections did not execute the writes, so send them
+	// in an entry of their own. That entry can wait for a leader, because the wait ends when this
+	// connection does.
 	alone, err := c.server.writeEntry(p.ctx, []*proposal{p})
 	if err != nil {
 		return znode.Written{}, err
@@ -114,7 +115,8 @@ func (s *Server) sendBatches(ctx context.Context, proposals []*proposal) ([]znod
 	return results, nil
 }
 
-// writeEntry executes proposals in one log entry, before the earliest of their deadlines.
+// writeEntry executes proposals in one log entry, before the earliest of their deadlines. The entry
+// records the client of the first proposal as its origin.
 func (s *Server) writeEntry(ctx context.Context, proposals []*proposal) (*znode.Written, error) {
 	batches, deadline := make([]znode.Batch, len(proposals)), proposals[0].deadline
 	for i, p := range proposals {

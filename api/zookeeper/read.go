@@ -61,7 +61,8 @@ func resultSize(tree *znode.Table, opcode jute.Opcode, n *znode.Node) int {
 	return size
 }
 
-// multiRead executes reads on one version of the tree. Each has its own result.
+// multiRead executes a multiRead request, which holds several reads. All of them see the same
+// version of the tree, and each succeeds or fails separately.
 func (c *conn) multiRead(r *jute.Request) {
 	a := c.access()
 	denied := make([]bool, len(r.Parts))

@@ -31,7 +31,8 @@ type Store interface {
 	Renew(context.Context, *znode.Renew) (*znode.Renewed, error)
 	// Sync returns a zxid that includes every write committed before the call.
 	Sync(context.Context) (int64, error)
-	// Trusted returns an error while this server must not serve its copy of the state.
+	// Trusted returns nil if this server may serve its copy of the replicated state, and otherwise
+	// the reason why it may not.
 	Trusted() error
 	// Mode returns "leader", "follower" or "standalone", or "" while the server cannot serve.
 	Mode() string
@@ -105,8 +106,9 @@ func New(c Config) *Server {
 // Changed receives the next version of the tree and the events that led to it. It does not block.
 func (s *Server) Changed(t *znode.Table, events []znode.Event) { s.hub.enqueue(t, events, nil) }
 
-// Replaced receives a tree without the events that led to it. All connections are closed, so
-// that their clients compare their watches with the new tree. It does not block.
+// Replaced receives a new tree without the watch events that led to it, as after a snapshot. It
+// closes all connections, so that their clients reconnect and send setWatches, which finds the
+// changes that they missed. It does not block.
 func (s *Server) Replaced(t *znode.Table) { s.hub.enqueue(t, nil, errReplaced) }
 
 // Serve serves the listeners until ctx is done. It then closes them and all connections, but

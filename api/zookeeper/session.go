@@ -18,6 +18,10 @@ const passwordBytes = 16
 // handshake creates or resumes a session. It tells the client that its session has expired only if
 // the Connect command in the Raft log had that result. Any other failure closes the connection
 // without a reply, so that the client tries another server.
+//
+// The handshake ignores the last zxid that the client has seen. The server replies only after it
+// has applied the log entry that creates or resumes the session. Every change that the client can
+// have seen precedes that entry, so the server cannot show the client older data.
 func (c *conn) handshake() error {
 	h, err := c.readHandshake()
 	if err != nil {

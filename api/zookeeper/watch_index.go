@@ -10,7 +10,9 @@ import (
 
 // The hub's lock, hub.mu, guards all watcher and watchIndex values.
 
-// watchKind is a set of watches that one connection has on one path.
+// watchKind is a bit set of the kinds of watch that one connection has on one path. The kinds are
+// independent: unlike in ZooKeeper 3.8, removing a data watch or a child watch never disables part
+// of a persistent watch on the same path.
 type watchKind uint8
 
 const (

@@ -8,7 +8,8 @@ import (
 
 const (
 	wordBytes = 4
-	// version tells clients such as kazoo which features they can use.
+	// version is the ZooKeeper version that the server reports. Clients such as kazoo decide by
+	// this version which features they can use.
 	version = "3.8.0-muster"
 	// notServing is ZooKeeper's response while it cannot serve. Monitoring tools match this exact
 	// text.

@@ -54,7 +54,7 @@ func TestEmptyContainerOutlastsARestartOfItsChild(t *testing.T) {
 	t.Parallel()
 	c := connectTo(t, agenttest.Start(t, agenttest.ZooKeeper()), nil)
 	c.do(fields{jute.CreateContainer, "/service", "", open, container}, create("/service/a", 0), remove("/service/a"), fields{jute.AddWatch, "/", 1})
-	for range 2 { // each deletion shows a pass of the leader
+	for range 2 { // each deletion of /soon proves that the leader has checked for expired znodes
 		c.events = nil
 		c.do(fields{jute.CreateTTL, "/soon", "", open, withTTL, int64(1)})
 		for !slices.Contains(c.events, "deleted /soon") {

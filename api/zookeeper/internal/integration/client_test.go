@@ -113,7 +113,8 @@ func (c *client) frame() []byte {
 	return b
 }
 
-// send pipelines requests. Call it again only after a reply.
+// send sends the requests without waiting for their replies. The caller must receive a reply before
+// it calls send again.
 func (c *client) send(requests ...fields) {
 	var b []byte
 	for _, r := range requests {

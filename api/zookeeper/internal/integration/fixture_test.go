@@ -27,7 +27,7 @@ type fixture struct {
 	sockets chan net.Conn
 	log     agenttest.Buffer
 
-	// partitioned makes commands hang.
+	// While partitioned is set, commands hang, as on a server that is cut off from the leader.
 	partitioned                atomic.Bool
 	entries, renewals, writing atomic.Int64
 

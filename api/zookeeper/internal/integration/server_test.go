@@ -264,7 +264,8 @@ func TestSlowWatcherDoesNotDelayWrites(t *testing.T) {
 		path := "/" + strings.Repeat("p", 900_000)
 		writer.do(create(path, persistent))
 		began := time.Now()
-		// One change fills the queue: a goroutine that waits for a mutex would stop the fake clock.
+		// Fill the slow client's queue with a single change. With several changes, a goroutine
+		// could wait for a mutex, which would stop the fake clock.
 		synctest.Wait()
 		f.server.Changed(f.tree, slices.Repeat([]znode.Event{{Type: znode.DataChanged, Path: path}}, 20))
 		writer.do(set("/", "x"))

@@ -48,7 +48,8 @@ func (d *decoder) long() int64 {
 	return 0
 }
 
-// buffer returns a part of the frame, or nil for null.
+// buffer decodes a length-prefixed sequence of bytes, and returns nil if it is null. The result
+// shares memory with the frame.
 func (d *decoder) buffer() []byte {
 	if n := d.int(); n != null {
 		return d.take(int(n))

@@ -31,9 +31,9 @@ func (e *Encoder) Len() int { return len(e.Bytes) - e.start }
 // End completes a frame.
 func (e *Encoder) End() { binary.BigEndian.PutUint32(e.Bytes[e.start-prefixBytes:], uint32(e.Len())) }
 
-// Detach removes the current frame from e and returns it. The frame's length prefix includes
-// following more bytes, which the caller must send right after the result. The result is valid
-// until e is used again.
+// Detach removes the current frame from e and returns it, so that the caller can send the rest of
+// the frame from another buffer. following is the size of that rest in bytes, which the frame's
+// length prefix includes. The result is valid until e is used again.
 func (e *Encoder) Detach(following int) []byte {
 	frame := e.Bytes[e.start-prefixBytes:]
 	binary.BigEndian.PutUint32(frame, uint32(e.Len()+following))
