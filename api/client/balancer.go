@@ -63,8 +63,11 @@ type Endpoint struct {
 func (e Endpoint) String() string { return net.JoinHostPort(e.Host, strconv.Itoa(e.Port)) }
 
 // Balancer returns a balancer that uses the client's agent and token. The balancer sends no request
-// before its first use. If the token comes from a file, the balancer reads that file again after
-// each query, so the token can be rotated.
+// before its first use.
+//
+// If the token comes from a file, the balancer reads that file again after each query, so the token
+// can be rotated. Agents treat the old and the new token as two clients. After a rotation, "muster
+// drain -wait" can therefore take up to its -idle time longer.
 func (c *Client) Balancer(o BalancerOptions) *Balancer {
 	b := &Balancer{client: *c.Stale(), suffix: "." + strings.ToLower(cmp.Or(strings.Trim(o.Domain, "."), "consul"))}
 	b.token.file, b.token.last = c.tokenFile, c.config.Token
@@ -87,7 +90,9 @@ func (b *Balancer) Close() {
 }
 
 // Pick selects an instance of a service that has all the given tags. The caller connects to the
-// instance itself, so the balancer does not learn whether the connection succeeds.
+// instance itself, so the balancer does not learn whether the connection succeeds. Pick and
+// [Balancer.DialContext] still use the reduced weights that [Balancer.Transport] has learned for
+// the same name.
 func (b *Balancer) Pick(ctx context.Context, service string, tags ...string) (Endpoint, error) {
 	return b.PickPort(ctx, service, "", tags...)
 }
@@ -225,8 +230,9 @@ func (b *Balancer) parseName(address string) (n name, ok bool) {
 			continue
 		}
 		if after >= 2 {
-			// Ignore a number in the address. Drivers append their own default number, which would
-			// replace the port that the user has named.
+			// The host name selects a named port, so ignore any port number in the address. Drivers
+			// append their own default number, which would otherwise replace the port that the user
+			// has named.
 			n.portName, n.port, rest = rest[0], 0, rest[2:]
 		}
 		n.datacenter = strings.Join(rest, "")

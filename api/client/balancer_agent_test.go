@@ -121,7 +121,7 @@ func TestBalancerFollowsARotatedToken(t *testing.T) {
 			}
 			awaitPick(t, b, fmt.Sprint("192.0.2.1:", 81+i), nil, "web")
 		}
-		// A file with an invalid token does not replace one that works.
+		// If the file gets an invalid token, the balancer keeps using the token that works.
 		expect(t, os.WriteFile(file, []byte(token.SecretID[:8]), 0o600), nil)
 		register(83)
 		awaitPick(t, b, "192.0.2.1:83", nil, "web")
@@ -150,7 +150,8 @@ func TestBalancerAddresses(t *testing.T) {
 			awaitPick(t, local, c.local, nil, service)
 			awaitPick(t, remote, c.remote, nil, service)
 		}
-		// The name's datacenter overrides the client's. This instance has no port, so nothing is dialed.
+		// A datacenter in the host name overrides the client's datacenter. The instance there has
+		// no port, so the balancer reports that instead of dialing.
 		b := balancerAt(t, f[0].Servers[0], consul.Config{Datacenter: "dc1"})
 		if _, err := b.DialContext(t.Context(), "tcp", "web-2.service.dc2.consul"); !strings.Contains(fmt.Sprint(err), "has no port") {
 			t.Errorf("got %v", err)

@@ -22,7 +22,9 @@ type instance struct {
 	failures atomic.Int64
 }
 
-// recordRequest counts the result of a request that was sent.
+// recordRequest counts the success or failure of a request that was sent to the instance. A request
+// also counts as failed if it ends because its body cannot be read. A request that was never sent
+// must not be recorded.
 func (in *instance) recordRequest(failed bool) {
 	if failed {
 		in.failures.Add(1)
@@ -90,8 +92,8 @@ func (in *instance) dial(ctx context.Context, dial dialFunc, network, address st
 	}
 	conn, err := dial(limited, network, address)
 	if err != nil && ctx.Err() == nil {
-		// This also covers a request that has already timed out, because net/http lets the
-		// request's dial run to its end.
+		// The instance is marked as failed even if the request that caused this dial has already
+		// timed out, because net/http lets the dial run to its end.
 		in.markFailed()
 	}
 	return conn, err
@@ -138,8 +140,9 @@ func newInstanceList(shares []InstanceShare, port int, previous map[Endpoint]*in
 			in = &instance{Endpoint: e}
 		}
 		l.all[e] = in
-		// Only the first tier has shares, so later tiers use their weights. Last-resort instances
-		// have no weight either, and count equally.
+		// Use the instance's share of the traffic as its weight. Instances in fallback tiers have
+		// no share, so they use their registered weight. Last-resort instances have no weight
+		// either, and each gets the weight 1.
 		weight := cmp.Or(s.Share, float64(s.Weight), 1)
 		sum += weight
 		tier := &l.tiers[len(l.tiers)-1]

@@ -24,7 +24,7 @@ import (
 type fakeAgent struct {
 	mu       sync.Mutex
 	shares   Shares
-	status   int // of an error response
+	status   int // the HTTP status of an error response
 	err      error
 	hangs    bool
 	index    int

@@ -141,8 +141,9 @@ func (x *exchange) send(in *instance, isLast bool) (unsent bool, err error) {
 	x.response, err = in.pool(x.base).RoundTrip(out)
 	if err != nil {
 		if x.connected.Load() {
-			// A canceled request counts as a failure too, because a proxy sees its caller's timeout
-			// as a cancellation.
+			// A canceled request counts as a failure too. If this program is a proxy and the
+			// instance hangs, the proxy's own caller times out, which the proxy sees as a
+			// cancellation. Ignoring cancellations would hide the hanging instance.
 			in.recordRequest(true)
 		}
 		return x.connecting.Load() && !isCanceled(x.request), err

@@ -94,7 +94,7 @@ func TestConnectionSettings(t *testing.T) {
 		w.Header().Set("Location", "/elsewhere")
 		http.Error(w, fmt.Sprintln(r.URL, r.Header.Get("X-Consul-Token"), user), http.StatusFound)
 	})
-	dir := must(os.MkdirTemp("", "")) // that of the test can be too long for a socket
+	dir := must(os.MkdirTemp("", "")) // t.TempDir can be too long for a socket path
 	defer os.RemoveAll(dir)
 	socket, ca, token := filepath.Join(dir, "s"), filepath.Join(dir, "ca"), filepath.Join(dir, "token")
 	secure, local := httptest.NewTLSServer(echo), &httptest.Server{Listener: must(net.Listen("unix", socket)), Config: &http.Server{Handler: echo}}
@@ -138,7 +138,8 @@ func TestResponsesHaveNoUnknownFields(t *testing.T) {
 			t.Errorf("%s: %v in %s", request, err, text)
 		}
 	}
-	// Responses omit many fields while they are empty.
+	// Responses omit many fields while those are empty, so also compare the fields of the client's
+	// types with those of the server's types.
 	expectFields(t, reflect.TypeFor[client.Explanation](), reflect.TypeFor[api.ServiceReasons]())
 	expectFields(t, reflect.TypeFor[client.Diagnosis](), reflect.TypeFor[api.Diagnosis]())
 	expectFields(t, reflect.TypeFor[client.TrafficPolicy](), reflect.TypeFor[health.TrafficPolicy]())

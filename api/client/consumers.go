@@ -80,8 +80,8 @@ type Consumers struct {
 	// Omitted and OmittedUnknown count the elements that were dropped from Consumers and Unknown to
 	// limit the size of the response. Confirmed takes the dropped elements into account.
 	Omitted, OmittedUnknown int `json:",omitempty"`
-	// Agents is the number of agents that reported their clients. Reach is how far back in time the
-	// records of all those agents are complete.
+	// Agents is the number of agents that reported their clients. Reach is the length of the recent
+	// period for which the records of all those agents are complete.
 	Agents int
 	Reach  time.Duration
 	// Redacted is set if the result omits all consumers and agents, because the token lacks service:write.

@@ -120,8 +120,12 @@ func (t DrainTarget) query() url.Values {
 
 // DrainChecks is the result of [Client.DrainChecks].
 type DrainChecks struct {
-	// Agent says whether the node's agent reported results. It is "responded", "silent",
-	// "unsupported" if that agent cannot be asked, or "none" if the node has no agent.
+	// Agent says whether the node's agent reported check results. It is one of these values:
+	//
+	//   - "responded": the agent reported results.
+	//   - "silent": the agent did not respond.
+	//   - "unsupported": the agent cannot be asked.
+	//   - "none": the node has no agent.
 	Agent string
 	// Checks maps check IDs to "passed", "failed", "pending" or "unverifiable".
 	Checks map[string]string

@@ -48,7 +48,8 @@ type Overview struct {
 	Causes   []Cause
 	Services []ServiceCount
 	Changes  []RecentChange
-	// HistoryBegins is the time from which all changes are known, or nil.
+	// HistoryBegins is the time since which the responding server remembers all changes. It may be
+	// nil.
 	HistoryBegins *time.Time
 	// Removed lists the services that lost their last instance within the past hour. AbsentDrains
 	// lists the drains whose target is not in the catalog. The lengths of both lists are limited.
@@ -126,7 +127,7 @@ type ServiceCount struct {
 	Name                                                   string
 	Total, Available, Critical, Warning, Drained, Canaries int
 	FailOpen                                               bool
-	// Causes holds positions in [Overview.Causes].
+	// Causes lists the causes that affect the service, as positions in [Overview.Causes].
 	Causes []int
 }
 
