@@ -2,14 +2,16 @@ package xds
 
 import "net/netip"
 
-// dialect selects the variant of an assignment that a particular kind of client needs.
+// dialect selects the variant of an assignment that a particular kind of client needs. The
+// user_agent_name in the client's first request selects the dialect.
 type dialect int
 
 const (
 	plain dialect = iota
-	// envoy is the dialect with only one locality per priority and zone. Envoy honors the weights
-	// of endpoints, so it needs no separate localities for them, and it replaces a host whose
-	// locality changes.
+	// envoy is the dialect with only one locality per priority and zone, and no sub_zone. Envoy
+	// honors the weights of endpoints, so it needs no separate localities for them. If endpoints
+	// were grouped by weight, a change of weights could move an endpoint to another locality. Envoy
+	// would then replace that host, reconnect to it, and treat it as not yet health-checked.
 	envoy
 	// java is the dialect whose assignments always have at least one endpoint. grpc-java accepts an
 	// empty assignment, but then keeps calling the previous endpoints.

@@ -12,7 +12,8 @@ import (
 type endpoint struct {
 	address netip.AddrPort
 	zone    string
-	// An endpoint is used only if all with a lower priority number fail.
+	// priority orders the endpoints for failover. Clients use an endpoint only if all endpoints
+	// with a lower priority number fail.
 	priority uint32
 	weight   uint64
 }
@@ -40,7 +41,9 @@ func addressOf(e *health.Entry, portName string) (netip.AddrPort, string) {
 }
 
 // endpointsOf returns the endpoints for a caller in zone. Their addresses are distinct, their
-// weights are positive and sum to at most 32 bits, and their priorities have no gaps.
+// weights are positive and sum to at most 32 bits, and their priorities have no gaps. Clients would
+// reject the whole list if it contained a host name, a duplicate address, a zero weight or a gap in
+// the priorities.
 func endpointsOf(entries []health.Entry, onlyPassing bool, zone, portName string) []endpoint {
 	var out []endpoint
 	places := map[netip.AddrPort]int{}

@@ -208,7 +208,8 @@ func (all *feeds) read(ctx context.Context, o mvcc.ReadOptions, published mvcc.G
 	if err == nil {
 		return value.([]health.Entry), confirmed, nil
 	}
-	// Without a leader, a new client is better off with old endpoints than with none.
+	// The leader could not confirm the result. Publish the feed's first result anyway, unless it
+	// has no endpoints, because a new client is better off with old endpoints than with none.
 	if o.Index == 0 && mvcc.CodeOf(err) != mvcc.Denied && len(endpointsOf(entries, false, "", "")) > 0 {
 		return entries, meta, nil
 	}

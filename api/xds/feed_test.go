@@ -40,7 +40,7 @@ func TestFeedPublishesOnlyChanges(t *testing.T) {
 		outage, empty := result{err: &mvcc.Error{Code: mvcc.NoLeader}}, result{meta: mvcc.Meta{Index: 2, KnownLeader: true}}
 		for _, step := range []struct {
 			name      string
-			results   []result // the second is the leader's
+			results   []result // of successive reads; the second read goes to the leader
 			published bool
 		}{
 			{"an outage at the start", []result{outage}, false},

@@ -164,8 +164,8 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 			return s.sendAssignments(ctx)
 		}
 	}
-	// A request with a nonce acknowledges the empty response that is sent here, and must not get
-	// another.
+	// Send an empty response only to the client's first request of this type. A request with a
+	// nonce acknowledges that response, and must not get another.
 	if r.ResponseNonce == "" {
 		return s.send(r.TypeUrl, nil)
 	}
@@ -205,7 +205,9 @@ func checkLength(what, value string) error {
 	return nil
 }
 
-// identify takes the zone and the token from the first request, and rejects an invalid token.
+// identify takes the zone and the token from the first request, and rejects an invalid token. The
+// token is checked before any response is sent, because clients delay their next attempt only if a
+// stream fails before its first response.
 func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest, names []string) error {
 	s.dialect, s.node = dialectOf(r.GetNode().GetUserAgentName()), truncate(r.GetNode().GetId())
 	s.identified, s.zone = true, cmp.Or(r.GetNode().GetLocality().GetZone(), s.config.Zone)
@@ -234,7 +236,8 @@ func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest, na
 	return nil
 }
 
-// deny records a denial, and returns the error that ends the stream.
+// deny records an ACL denial in the audit log, and returns the error Unauthenticated, which ends
+// the stream.
 func (s *stream) deny(reason error, resources ...string) error {
 	r := audit.Record{Protocol: "xds", Source: s.address, Operation: "subscribe", Objects: resources, Result: audit.Denied}
 	r.User = audit.CertificateName(bounded.TLS(s.client.Context()))

@@ -33,7 +33,7 @@ type subscription struct {
 	accepted  atomic.Pointer[update]
 	// sendAlone is true from the time that the client rejects a response with this assignment until
 	// it accepts one. Meanwhile the assignment is sent in separate responses, so that it cannot
-	// make the client skip others.
+	// make the client skip others. The rejected version itself is not sent again.
 	sendAlone bool
 	// batched is true if the pending update was sent in one response with other assignments.
 	batched bool
@@ -42,7 +42,7 @@ type subscription struct {
 	endRecord func()
 }
 
-// latest returns the current update, or nil if there is none yet.
+// latest returns the newest version of the subscription's assignment, or nil if there is none yet.
 func (sub *subscription) latest() *update {
 	if sub.feed == nil {
 		return sub.hidden

@@ -21,7 +21,8 @@ func TestConsumersAcknowledge(t *testing.T) {
 	first := assignments(names[0])
 	first.Node = &core.Node{Id: "envoy-1"}
 	c := open(t, dial(t, a), first)
-	// reply returns when the agent has handled the request, because it then responds to the next one.
+	// reply acknowledges or rejects a response, and returns once the agent has handled that
+	// request. To know that, it sends a second request and waits for the response.
 	barriers := 0
 	reply := func(version, nonce string, rejection error, names ...string) {
 		t.Helper()
@@ -60,7 +61,8 @@ func TestConsumersAcknowledge(t *testing.T) {
 	reply(accepted, accepted, nil, names...)
 	expect("accepted another resource", "", "behind")
 
-	// The result for the tag stays empty, so only the wait makes its feed read the new index.
+	// The result for the tag "none" stays empty, so its blocking query does not return. Only the
+	// wait for consumers makes its feed read the new index.
 	register(t, a, 3, "")
 	accepted = c.next().Nonce
 	reply(accepted, accepted, nil, names...)

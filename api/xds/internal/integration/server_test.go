@@ -167,7 +167,7 @@ func TestResources(t *testing.T) {
 	register(t, a, 2, `, "Tags": ["v.2"]`)
 	c.expect("web 0//1=2[1 2]", "v.2.WEB 0//1=1[2]")
 
-	// A rejected version is not sent again.
+	// If the client rejects a version of an assignment, the agent does not send that version again.
 	nack := assignments("web")
 	nack.ResponseNonce, nack.ErrorDetail = "1", status.New(codes.InvalidArgument, "too round").Proto()
 	_ = c.Send(nack)
@@ -291,7 +291,7 @@ func TestTLSAndConnectionLimit(t *testing.T) {
 		}
 	}
 	refused("a client without a certificate")
-	a = cluster.AddClient("c2", agenttest.XDS(), settings) // the first may still count that connection
+	a = cluster.AddClient("c2", agenttest.XDS(), settings) // the first agent may still count the refused connection
 	own, err := tls.LoadX509KeyPair(pair.Cert, pair.Key)
 	if err != nil {
 		t.Fatal(err)
@@ -400,7 +400,7 @@ func TestEndpointsOutsideADS(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := &client{t, &grpc.GenericClientStream[request, discovery.DiscoveryResponse]{ClientStream: stream}}
-	_ = c.Send(&request{ResourceNames: []string{"web"}}) // the service implies the type
+	_ = c.Send(&request{ResourceNames: []string{"web"}}) // the gRPC service implies the resource type
 	c.expect("web 0//1=1[1]")
 	register(t, a, 2, "")
 	c.expect("web 0//1=2[1 2]")
