@@ -32,7 +32,7 @@ func TestCompression(t *testing.T) {
 		{"big", "gzip;level=9;q=0", false}, {"big", "gzip;q=0.5, identity;q=0.8", false}, {"big", "gzip;q=none", false},
 		{"small", "gzip", false},
 	} {
-		for range 2 { // the second takes a used compressor
+		for range 2 { // the second request reuses a compressor from the pool
 			w := do(t, h, "GET /v1/kv/"+c.path+"?raw", "", "Accept-Encoding", c.accept)
 			if got := w.Header().Get("Content-Encoding") == "gzip"; got != c.zipped {
 				t.Fatalf("%s %q: zipped %t", c.path, c.accept, got)

@@ -16,7 +16,7 @@ import (
 // that the responses have the fields that clients read, and no others.
 func TestTokensPoliciesAndRoles(t *testing.T) {
 	g := newGuarded(t)
-	values := map[string]string{} // of fields of earlier answers, by name
+	values := map[string]string{} // field values from earlier responses, by name
 	for _, c := range []struct {
 		request, body string
 		status        int
@@ -170,7 +170,8 @@ func TestDefaultToken(t *testing.T) {
 		{request: "GET /v1/kv/app/a?raw", headers: []string{"X-Consul-Token", "guess"}, status: 403, body: "ACL not found"},
 		{request: "PUT /v1/agent/token/zz", send: "{}", headers: []string{"X-Consul-Token", root}, status: 404, body: "Token is unknown"},
 	})
-	// It is not written into registrations: the agent may get another one.
+	// The default token is not stored in a registration, because the agent may get another default
+	// token later.
 	var kept string
 	g.local.addService = func(r check.Registration, _ bool) error { kept = r.Token; return nil }
 	g.ok("PUT /v1/agent/token/default", `{"Token": "`+root+`"}`)
@@ -251,7 +252,7 @@ func TestWaitingReadersAreJudgedAgain(t *testing.T) {
 	g := newGuarded(t)
 	secret := g.grant(acl.Rule{Resource: acl.Service, Name: "web", Access: acl.Read})
 	hash := g.ask(secret, "GET /v1/agent/service/web-1", "").Header().Get("X-Consul-Contenthash")
-	g.local.changed = func() <-chan struct{} { // it is looked at after the first judgement
+	g.local.changed = func() <-chan struct{} { // the handler calls this after its first ACL check
 		g.must(&acl.DeleteToken{Accessor: secret})
 		g.local.changed = nil
 		return nil

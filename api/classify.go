@@ -48,6 +48,9 @@ func (c *call) kind() fair.Kind {
 //     consistent read counts because a lock holder's first read does not block.
 //   - The read is both blocking and consistent, as the lock helpers of Consul's Go client send it.
 //     This covers a lock that was acquired through another agent, or before a restart.
+//
+// Such reads are protected at the connection limit, because a client gives up its lock when its
+// query for the lock's key fails with status 429.
 func (c *call) readsLock(blocks bool) bool {
 	return ((blocks || c.has("consistent")) && c.h.locks.has(c.rest, c.recursive())) || (blocks && c.has("consistent"))
 }

@@ -32,7 +32,7 @@ func TestCoordinates(t *testing.T) {
 		}
 	}
 
-	// names are those of the nodes that an answer lists, in its order.
+	// names returns the names of the nodes that the response for target lists, in their order.
 	names := func(target string) string {
 		var list []struct{ Node any }
 		if err := json.Unmarshal([]byte(g.ok("GET /v1"+target, "")), &list); err != nil {

@@ -74,6 +74,9 @@ func (c *call) jsonBody() ([]byte, error) {
 
 // decodeJSON decodes text into v, and limits the memory that decoding takes. Every JSON request
 // body must be decoded by this function. failed is the prefix for error messages.
+//
+// It uses encoding/json, although responses are encoded with encoding/json/v2, because clients
+// compare the error messages of the older package.
 func (c *call) decodeJSON(failed string, text []byte, v any) error {
 	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
 		return badRequest("%sthe body is encoded as UTF-16; send it as UTF-8", failed)

@@ -61,8 +61,8 @@ type Deps struct {
 	Events         Events
 	// MigrationStatus decodes the result of a migration command. It may be nil.
 	MigrationStatus func(health.Result) (*migration.Status, error)
-	// Recheck returns recent check results for the node or instance t. The results must be younger
-	// than maxAge. Recheck authorizes the token in o, and may be nil.
+	// Recheck returns the check results of the node or instance t that are younger than maxAge. It
+	// authorizes the token in o. The field may be nil.
 	Recheck func(ctx context.Context, o mvcc.ReadOptions, t health.DrainTarget, maxAge time.Duration) (*check.Findings, error)
 	// DrainEffect decodes the result of a command that sets or deletes a drain. It may be nil.
 	DrainEffect func(health.Result) (*health.DrainEffect, error)

@@ -10,9 +10,10 @@ import (
 	"github.com/muster-sd/muster/agent/memory"
 )
 
-// checkElements rejects JSON that would be expensive to decode. It only counts elements and nesting
-// levels, and builds no values. A limit on the size in bytes is not enough, because the three bytes
-// "{}," can decode to a struct of 700 bytes.
+// checkElements rejects JSON that would be expensive to decode. A limit on the size in bytes is not
+// enough, because the three bytes "{}," can decode to a struct of 700 bytes. checkElements only
+// counts elements and nesting levels, and builds no values. The count does not depend on Go types,
+// so it also covers fields that are added later.
 //
 // length is the number of elements in the outermost array or object, or zero if the scan stopped
 // before its end. decoded estimates the bytes that decoding needs in addition to the text.

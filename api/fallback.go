@@ -20,8 +20,9 @@ func (c *call) withFallback(from Reader, o mvcc.ReadOptions) Reader {
 	case !c.fallsBack:
 		return from
 	case c.isRemote() || o.Past.Asked():
-		// A failure of such a read does not show that the local leader is down, so it must not mark
-		// the handler's shared outage.
+		// This is a read from another datacenter or of a past state. Its failure does not show that
+		// the local leader is down, so it must not make other requests skip the leader. Give it its
+		// own record of outages.
 		return fallbackReader{store: from, outage: new(leaderOutage)}
 	}
 	return fallbackReader{store: from, outage: &c.h.outage}
@@ -47,6 +48,10 @@ func (f readerFunc) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, m
 // fallbackReader asks the leader first, and falls back to a stale read if the leader fails. A
 // client agent can serve the stale read from its discovery cache. fallbackReader implements ?cached
 // in the local datacenter, and the setting discovery_fallback_max_stale.
+//
+// While the leader responds, such a read is linearizable. After one read at the leader has failed,
+// later reads skip the leader, because each would otherwise wait for its own timeout. See
+// [leaderOutage].
 type fallbackReader struct {
 	store   Reader
 	control cacheControl
@@ -56,8 +61,9 @@ type fallbackReader struct {
 // Read evaluates a query at the leader, and falls back to a stale read if the leader fails and the
 // request's Cache-Control header allows that.
 func (r fallbackReader) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	// Blocking queries are always stale reads, so that a client agent can serve them from its
-	// subscription to the result.
+	// Blocking queries are always stale reads, even while the leader works. A client agent can then
+	// serve them from its subscription to the result, and they stay spread over all servers instead
+	// of gathering at the leader.
 	if o.Index > 0 {
 		o.Mode = mvcc.Stale
 	}
@@ -104,16 +110,17 @@ func (r fallbackReader) askLeader(ctx context.Context, o mvcc.ReadOptions, q any
 	}
 	switch mvcc.CodeOf(err) {
 	case mvcc.Denied:
-		// Held is positive if a snapshot restore has undone the token's creation. Such a token
-		// keeps its cached results, so the read falls back.
+		// A denial is normally final. The exception is a token whose creation a snapshot restore
+		// has undone, for which meta.Held is positive. Such a token keeps its cached results, so
+		// the read falls back to them.
 		if meta.Held == 0 {
 			return nil, meta, err
 		}
 	case mvcc.Invalid, mvcc.TooLarge, mvcc.NoPath:
 		return nil, meta, err
 	case mvcc.Incomplete, mvcc.Unreachable, mvcc.RetryElsewhere, mvcc.RetryLater:
-		// These errors do not start an outage, because the leader responds and may serve other
-		// requests.
+		// Fall back to a stale read, but do not make later reads skip the leader. After these
+		// errors, such as a rate limit, the leader still responds and may serve other requests.
 	default:
 		r.outage.begin()
 	}

@@ -42,7 +42,7 @@ type feed struct {
 	comment       *time.Timer
 }
 
-// link is an event in a feed's list.
+// link is an element of a feed's linked list of events. It holds one encoded event, or a failure.
 type link struct {
 	index uint64
 	event []byte

@@ -53,7 +53,7 @@ func TestFilters(t *testing.T) {
 		`Node.Meta.empty == ""`:                    true,
 		`zone in Node.Meta`:                        true,
 		`Node.TaggedAddresses is empty`:            true,
-		// A key that is not there.
+		// Expressions about a metadata key that the node does not have.
 		`Node.Meta.none == x`:           false,
 		`Node.Meta.none != x`:           true,
 		`x in Node.Meta.none`:           false,
@@ -62,7 +62,7 @@ func TestFilters(t *testing.T) {
 		`Node.Meta.none not contains x`: true,
 		`Node.Meta.none matches x`:      true,
 		`Node.Meta.none not matches x`:  true,
-		// A list of structs: any element counts.
+		// An expression about a list of structs is true if it holds for any element.
 		`Checks.Status == warning`:                                 true,
 		`Checks.Status == critical`:                                false,
 		`Checks.Status != passing`:                                 true,
@@ -86,7 +86,7 @@ func TestFilters(t *testing.T) {
 		if keep(filtered) != want {
 			t.Errorf("%s: got %t", text, !want)
 		}
-		keep(&serviceEntry{}) // nothing set must do no harm
+		keep(&serviceEntry{}) // an entry without any fields must not cause a panic
 	}
 }
 

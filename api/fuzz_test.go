@@ -27,7 +27,7 @@ func FuzzTarget(f *testing.F) {
 	}
 	m := newCatalogMocks()
 	h := m.handler(f)
-	h.Drain() // nobody waits here
+	h.Drain() // blocking queries must return at once
 	f.Fuzz(func(t *testing.T, path, query string) {
 		u := &url.URL{RawPath: path, RawQuery: query}
 		plain, err := url.PathUnescape(path)

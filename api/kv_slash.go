@@ -10,10 +10,15 @@ import (
 
 // keyRead is a KV query that can be made for any key or prefix.
 //
-// Scripts often write keys like paths, "/app/name" for "app/name", but a key may also really
-// begin with a slash. A read therefore uses the literal name if the caller can see such keys,
-// and otherwise falls back to the name without its leading slash. Each name is an ordinary
-// query, so ACLs apply to the keys that are returned.
+// Scripts often write keys like paths, "/app/name" for "app/name", but a key may also really begin
+// with a slash. A read therefore uses the literal name if the caller can see such keys, and
+// otherwise falls back to the name without its leading slash. A literal key that the caller may not
+// read counts as absent, so the response does not reveal whether that key exists. Writes and
+// transactions never fall back.
+//
+// Each name is read with an ordinary query, so the fallback needs no ACL rule of its own, and works
+// with servers of older releases. The index of the response covers both names: a blocking query for
+// "/app" that has fallen back to "app" returns when "app" changes, and also when "/app" is created.
 type keyRead[R any] struct {
 	query func(name string) any
 	found func(R) bool

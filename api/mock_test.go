@@ -65,7 +65,7 @@ type mockLocal struct {
 	removeCheck   func(string) error
 	updateTTL     func(string, health.Status, string) error
 	maintenance   func(id string, on bool, reason string) error
-	by            mvcc.WriteOptions // of the last change
+	by            mvcc.WriteOptions // the options of the last write
 }
 
 func (m *mockLocal) Services() []*catalog.Service { return m.services() }

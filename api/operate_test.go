@@ -277,7 +277,7 @@ func TestMonitorSendsEachLineAtOnce(t *testing.T) {
 		if got, err := text.ReadString('\n'); got != "two\n" || err != nil {
 			t.Errorf("got %q, %v", got, err)
 		}
-		// The agent stops: the stream ends in an orderly way.
+		// When the agent stops, the stream ends without an error.
 		h.Drain()
 		if rest, err := io.ReadAll(text); len(rest) != 0 || err != nil {
 			t.Errorf("after the end: %q, %v", rest, err)

@@ -80,7 +80,8 @@ func healthOverview(c *call) (any, error) {
 	if err != nil {
 		return nil, invalidAs400(err)
 	}
-	// now stays zero for a point-in-time read, whose report is then as of its last write.
+	// For a point-in-time read, leave now at zero. The report then describes the time of the last
+	// write in that past state, instead of the present.
 	var now int64
 	if !o.Past.Asked() {
 		now = time.Now().UnixMilli()

@@ -27,7 +27,7 @@ func TestPick(t *testing.T) {
 	g.query(`{"Name": "any", "Service": {"Service": "shop"}}`)
 	g.query(`{"Name": "near", "Service": {"Service": "shop", "Near": "n-light"}}`)
 	g.query(`{"Name": "forgiving", "Service": {"Service": "bad", "IgnoreCheckIDs": ["up"]}}`)
-	// of returns the IDs of the instances in an answer.
+	// of sends a request, and returns the IDs of the instances in the response.
 	of := func(request string) []string {
 		t.Helper()
 		type entry struct{ Service struct{ ID string } }
@@ -77,7 +77,7 @@ func TestPick(t *testing.T) {
 				heavy++
 			}
 		}
-		if heavy < 20 { // one in 5,000 is another
+		if heavy < 20 { // another instance is picked only once in 5,000 times
 			t.Errorf("%s: got the heavy one %d times out of 40", request, heavy)
 		}
 	}

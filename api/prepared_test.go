@@ -19,7 +19,7 @@ func (g *guarded) query(body string) string {
 	return created.ID
 }
 
-// TestQueriesAsTheyWereAskedFor creates queries, reads and changes them.
+// TestQueriesAsTheyWereAskedFor creates prepared queries, reads them back, and changes them.
 func TestQueriesAsTheyWereAskedFor(t *testing.T) {
 	g := newGuarded(t)
 	const everything = `"Name":"full","Session":"","Token":"t","Template":{"Type":"","Regexp":"","RemoveEmptyTags":false},"Service":{"Service":"db","SamenessGroup":"","Failover":{"NearestN":0,"Datacenters":null,"Targets":[{"Datacenter":"dc2","Peer":"","Partition":"","Namespace":""}],"SkipLocalDatacenter":true},"OnlyPassing":true,"IgnoreCheckIDs":["disk"],"Near":"_agent","Tags":["a","!b"],"NodeMeta":{"rack":"1"},"ServiceMeta":{"env":"prod"},"Connect":false,"Peer":"","IncludeAll":false},"DNS":{"TTL":"30s"}`

@@ -19,7 +19,7 @@ func allow(r acl.Resource, name string, access acl.Access) acl.Rule {
 // the request must be denied, or its response must lack the text in shows.
 type need struct {
 	request, body string
-	needs         []acl.Rule // none if everybody may ask
+	needs         []acl.Rule // empty if the request needs no permission
 	shows         string
 }
 
@@ -78,7 +78,7 @@ func askedRoutes() []need {
 		{"GET /v1/catalog/service/web", "", needs(readNode, readWeb), "web-1"},
 		{"GET /v1/catalog/node/n1", "", needs(readNode), "n1"},
 		{"GET /v1/catalog/node-services/n1", "", needs(readNode), "n1"},
-		{"GET /v1/catalog/why/web", "", nil, ""}, // decided where it is explained
+		{"GET /v1/catalog/why/web", "", nil, ""}, // the implementation of Why authorizes the request
 		{"GET /v1/health/node/n1", "", needs(readNode), "of-node"},
 		{"GET /v1/health/checks/web", "", needs(readNode, readWeb), "of-web"},
 		{"GET /v1/health/state/any", "", needs(readNode, readWeb), "of-web"},
@@ -159,7 +159,7 @@ func askedRoutes() []need {
 		{"GET /v1/agent/health/service/name/web", "", needs(readWeb), ""},
 		{"GET /v1/agent/why/service/web-1", "", needs(readWeb), ""},
 		{"GET /v1/agent/discovery-cache", "", nil, ""},            // filtered, but empty without a hold
-		{"GET /v1/agent/why/dns/web.service.consul", "", nil, ""}, // decided where it is explained
+		{"GET /v1/agent/why/dns/web.service.consul", "", nil, ""}, // the implementation of Why authorizes the request
 
 		{"GET /v1/status/leader", "", nil, ""},
 		{"GET /v1/status/peers", "", nil, ""},
@@ -234,7 +234,7 @@ func TestEveryRouteNeedsItsRight(t *testing.T) {
 	tried := map[string]bool{}
 	for _, line := range askedRoutes() {
 		g := newGuarded(t)
-		g.http.Drain() // a stream ends when it has begun
+		g.http.Drain() // make streams end as soon as they have begun
 		method, target, _ := strings.Cut(line.request, " ")
 		path, _, _ := strings.Cut(target, "?")
 		rt, _ := g.http.match(path)
@@ -272,7 +272,8 @@ func TestEveryRouteNeedsItsRight(t *testing.T) {
 	}
 	for _, rt := range routes() {
 		for _, v := range rt.verbs {
-			// What is not there yet is decided by nobody's right, or by a right of its own.
+			// Every method needs a sample request, unless it is not implemented or needs no
+			// permission.
 			if name := v.method + " " + rt.pattern; !tried[name] && !later501(v) && v.rule.decidedBy != deciderNone {
 				t.Errorf("%s is not asked by this test", name)
 			}

@@ -20,7 +20,8 @@ func (g *guarded) create(body string) string {
 	return created.ID
 }
 
-// TestSessionsAsTheyWereAskedFor creates sessions and reads them again.
+// TestSessionsAsTheyWereAskedFor creates sessions, and checks that reading them returns the
+// requested settings.
 func TestSessionsAsTheyWereAskedFor(t *testing.T) {
 	g := newGuarded(t)
 	g.ok("PUT /v1/catalog/register", `{"Node": "n1", "Address": "10.0.0.1", "Check": {"CheckID": "serfHealth", "Status": "passing"}}`)

@@ -147,7 +147,7 @@ func standbyWarnings(d *health.Distribution) []string {
 		v4, v6 := families(s.Entry)
 		active4, active6 = active4 || v4, active6 || v6
 	}
-	if active4 == active6 { // they have both families, or only host names
+	if active4 == active6 { // the active instances have both address families, or only host names
 		return nil
 	}
 	for _, s := range d.Standbys() {

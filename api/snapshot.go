@@ -42,7 +42,8 @@ func saveSnapshot(c *call) (any, error) {
 		return nil, cmp.Or(err, errors.New("the snapshot produced no data"))
 	}
 	if err != nil {
-		// The status has been sent. Only a broken connection can still signal the failure.
+		// Abort the connection, because the status has already been sent. If the response ended
+		// normally, the client could mistake the truncated snapshot for a complete one.
 		c.h.Logger.Warn("snapshot download failed before completion", "to", c.r.RemoteAddr, "error", err)
 		panic(http.ErrAbortHandler)
 	}

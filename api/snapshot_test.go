@@ -172,7 +172,7 @@ func TestRestoreRefusesBodies(t *testing.T) {
 // deadlines is a ResponseWriter that records each read deadline that is set on it.
 type deadlines struct {
 	*httptest.ResponseRecorder
-	set []bool // whether each was a time, or none
+	set []bool // for each call, whether it set a deadline or cleared it
 }
 
 func (d *deadlines) SetReadDeadline(at time.Time) error {

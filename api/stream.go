@@ -119,7 +119,8 @@ func (h *Handler) awaitExpiry(ctx context.Context, token string, remote bool, en
 		case denied && remote:
 			return
 		case denied && !first:
-			// If the first lookup is denied, the request itself reports the denial.
+			// The token was denied on a repeated lookup, so end the stream. A denial of the first
+			// lookup needs no action here, because the request itself then fails with that denial.
 			end()
 			return
 		case err == nil && caller != nil && caller.Accessor != acl.AnonymousAccessor:

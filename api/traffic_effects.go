@@ -71,8 +71,9 @@ func (f *editEffects) addEnded(entries []health.Entry, at int, before, after *po
 	now := after.Find(rule)
 	kept := now >= 0 && after.Weights[now].Weight == 0 && after.Weights[now].Drains() == rule.Drains()
 	lost := slices.DeleteFunc(slices.Clone(before.members[at]), func(i int) bool {
-		// An instance is not lost to a percentage rule just because the edit drains it, as long as
-		// the rule's other instances still get traffic.
+		// Keep only the instances to which the rule no longer applies. An instance that the edit
+		// drains does not count as such if the rule drained it before, or if the rule's other
+		// instances still get traffic.
 		return (kept && after.rules[i] == now) || (after.drains(i) && (rule.Drains() || (kept && after.percent(after.members[now]) > 0)))
 	})
 	if len(lost) == 0 {

@@ -96,7 +96,8 @@ func (e *trafficEdit) applyTo(old health.TrafficPolicy) (*health.TrafficPolicy, 
 	if err != nil {
 		return nil, err
 	}
-	// Check also limits the number of rules, and thereby the cost of the loop below.
+	// Validate the rules before adding them. The validation also limits their number, and thereby
+	// the cost of the loop below.
 	if err := (&health.TrafficPolicy{Service: old.Service, Weights: rules}).Check(); err != nil {
 		return nil, fmt.Errorf("in Set: %w", err)
 	}

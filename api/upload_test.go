@@ -34,8 +34,8 @@ func withBudget(t *testing.T, test func(*testing.T, *guarded)) {
 	})
 }
 
-// confirming resolves tokens in local, which may lag behind the leader. It confirms denials with
-// leader.
+// confirming simulates an agent whose ACL data may lag behind the leader's. It resolves tokens in
+// the state local, and confirms denials in the state leader.
 type confirming struct{ local, leader *guarded }
 
 func (a confirming) Asker(ctx context.Context, token string) (*acl.Asker, error) {
@@ -79,7 +79,7 @@ func TestUploadsAreAuthorizedFirst(t *testing.T) {
 	}{
 		{root, "/v1/kv/a", true}, {"", "/v1/kv/a", false}, {"", "/v1/traffic/web", false}, {"", "/v1/bridge/a", false},
 		{"", "/v1/txn", true}, {"unknown", "/v1/txn", false}, {"unknown", "/v1/agent/service/register", false},
-		{"unknown", "/v1/catalog/register", true}, // its body may name another datacenter
+		{"unknown", "/v1/catalog/register", true}, // the token may be valid in a datacenter that the body names
 		{"unknown", "/v1/kv/a?dc=dc2", true},
 	} {
 		withBudget(t, func(t *testing.T, g *guarded) {

@@ -39,8 +39,8 @@ type watchSet struct {
 	// of events.
 	contentParams string
 	rows          rowFilter
-	// fallbacks lists the positions in items whose names are also watched without their leading
-	// slash.
+	// fallbacks lists the watches whose names begin with a slash, and that also watch the name
+	// without the slash. Each element is a position in items.
 	fallbacks []int
 }
 
@@ -180,8 +180,9 @@ type streamStart struct {
 func (w *watchSet) resume(c *call, id eventID) (*streamStart, error) {
 	b := &streamStart{index: id.index}
 	if id.watch < len(w.items) {
-		// The client's last event was not for the last watch. The client may therefore lack the
-		// state events of the later watches, or their changes from the same log entry.
+		// The client's last event did not belong to the last watch of the stream. The client may
+		// therefore lack the initial state of the later watches, or their changes from the same log
+		// entry.
 		if err := w.catchUp(c, b, 0); err != nil {
 			return nil, err
 		}

@@ -57,7 +57,8 @@ func (f *rowFilter) selected(r *health.Rows) []namedRow {
 // writeState writes the rest of a state event. The event's Value is the body that the corresponding
 // read endpoint would return.
 func (f *rowFilter) writeState(out io.Writer, kind int, r *health.Rows) error {
-	// value stays null for missing keys, for which the KV endpoint returns no body.
+	// If a watched key or prefix does not exist, value stays nil and is sent as null. The KV
+	// endpoint returns no body in that case.
 	var value any
 	if kind != health.FollowKey && kind != health.FollowPrefix {
 		value = collect(kind, f.selected(r))

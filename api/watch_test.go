@@ -116,7 +116,7 @@ func TestStreamGoesOnAtLaggingServer(t *testing.T) {
 	h := m.handler(t)
 	server := &lagging{m, 9}
 	h.Store = server
-	h.Drain() // each stream ends when all is told that there is
+	h.Drain() // makes each stream end once it has sent the current state
 	const request = "GET /v1/watch?key=a&key=b&stale"
 	whole := do(t, h, request, "").Body.String()
 	first, _, _ := strings.Cut(strings.TrimPrefix(whole, "id: "), "\n")
@@ -195,7 +195,7 @@ func TestStreamsByProtocol(t *testing.T) {
 				expect(in, fmt.Sprintf(`"Index":%d,"Set"`, index))
 			}
 			_ = body.Close()
-			for feeds := 1; feeds > 0; time.Sleep(time.Millisecond) { // the test's own limit ends this
+			for feeds := 1; feeds > 0; time.Sleep(time.Millisecond) { // if a feed stays open, the test times out
 				h.feeds.mu.Lock()
 				feeds = len(h.feeds.open)
 				h.feeds.mu.Unlock()
@@ -220,7 +220,8 @@ func (s failingStore) Read(context.Context, mvcc.ReadOptions, any) (any, mvcc.Me
 	return nil, mvcc.Meta{}, &mvcc.Error{Code: s.code, Text: "one\n\ndata: two"}
 }
 
-// EventSource reconnects after an empty stream, but never after an error status.
+// A browser's EventSource reconnects after an empty stream, but never after an error status. A
+// stream that is resumed during an outage must therefore end without an error status.
 func TestResumingDuringAnOutage(t *testing.T) {
 	m := newMocks()
 	h := m.handler(t)

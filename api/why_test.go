@@ -115,7 +115,8 @@ func TestAgentWhy(t *testing.T) {
 		{request: "GET /v1/agent/why/service/nobody", status: 404, body: "not known to me"},
 		{request: "GET /v1/agent/why/service/", status: 400, body: "Missing service ID"},
 	})
-	// The agent's own part is as of now, so nobody can wait for a change of it.
+	// The endpoint must not pass the index of a blocking query on, because the agent's local state
+	// has no index to wait for.
 	if got, want := fmt.Sprint(asked), "[web/1 stale 0 nobody leader 0]"; got != want {
 		t.Errorf("asked %s, want %s", got, want)
 	}
