@@ -8,9 +8,12 @@ import (
 	"path/filepath"
 )
 
-// ReadAuthorities reads the CA certificates in file or, if file is empty, in all files
-// below the directory folder, which may also name a single file. It skips certificates that
-// cannot be parsed, and returns an error if none is usable.
+// ReadAuthorities reads the CA certificates in file or, if file is empty, in all files below the
+// directory folder, which may also name a single file. It returns an error if no certificate is
+// usable.
+//
+// It skips certificates that cannot be parsed, because the CA bundles of operating systems contain
+// some. That is safe, because skipping a CA can only make the agent trust fewer peers.
 func ReadAuthorities(file, folder string) ([]*x509.Certificate, error) {
 	set, err := readCAs(file, folder)
 	return set.certificates, err

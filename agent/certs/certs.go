@@ -1,5 +1,19 @@
-// Package certs loads an agent's certificates and trusted CAs, provides the TLS
-// configuration for each kind of connection, and reloads the files when they change.
+// Package certs loads an agent's certificates and trusted certificate authorities (CAs), and
+// provides a [tls.Config] for each kind of connection.
+//
+// Certificates are renewed while the agent runs, often by tools that only overwrite the files and
+// do not notify the agent. The [Store] therefore polls the files every second, even if
+// auto_reload_config is off. It loads changed files into a new snapshot, which the next connection
+// uses. If the files are unusable, the store logs the error, keeps the old snapshot, and tries
+// again every second.
+//
+// A TLS configuration is never modified, so callers must fetch it again for each connection. When
+// the configuration is replaced, package agent/internal/tlsconn verifies the open connections
+// against the new configuration, and closes those that it would reject.
+//
+// An expired certificate does not prevent the agent from starting. DNS and plain HTTP do not need
+// the certificate, and a cluster that does not verify certificates must be able to restart after an
+// outage.
 package certs
 
 import (
@@ -26,7 +40,8 @@ type Config struct {
 	// host name of their target.
 	CheckName string
 	// AutoEncrypt makes the agent use the certificate passed to [Store.SetIssued] for Internal.
-	// HTTPS uses that certificate too, unless it has its own. A reload cannot change this field.
+	// HTTPS uses that certificate too, unless it has its own. A reload that changes this field
+	// fails, because it could leave the agent without a certificate.
 	AutoEncrypt bool
 }
 
@@ -251,7 +266,8 @@ type material struct {
 	issued  *issued          // nil without auto_encrypt
 	server  *tls.Config      // for incoming connections; nil without a certificate
 	client  *tls.Config      // for outgoing connections; nil for plaintext
-	// weakestIssuer is the CA certificate that expires first in the chain of own. It may be nil.
+	// weakestIssuer is the CA certificate that expires first in the chain of the agent's own
+	// certificate. It may be nil.
 	weakestIssuer *x509.Certificate
 }
 
@@ -298,8 +314,9 @@ func (m *material) keepServing(old *material) {
 	}
 }
 
-// preferValid keeps a valid certificate from being replaced by an invalid one. An expired
-// certificate is an error; one that is not valid yet is postponed.
+// preferValid keeps a valid certificate from being replaced by an invalid one. If the new
+// certificate has expired, it returns an error. If the new certificate is not valid yet, m keeps
+// using previous until then. That case is not an error, because small clock differences are normal.
 func (m *material) preferValid(previous *tls.Certificate) error {
 	switch now, leaf := time.Now(), m.own.Leaf; {
 	case previous == nil || now.After(previous.Leaf.NotAfter):
@@ -316,7 +333,8 @@ func (m *material) pendingIsValid() bool {
 	return m.pending != nil && !time.Now().Before(m.pending.NotBefore)
 }
 
-// dialsLike reports whether m and other secure outgoing connections in the same way.
+// dialsLike reports whether m and other use the same certificate, CAs and TLS settings for outgoing
+// connections.
 func (m *material) dialsLike(other *material) bool {
 	if m.client == nil || other.client == nil {
 		return m.client == other.client
@@ -342,7 +360,7 @@ func (m *material) forServer() *tls.Config {
 		return nil
 	}
 	// Disable session resumption, because a resumed session could rely on a CA that has since been
-	// removed.
+	// removed. Agents keep their connections open, so resumption would save little.
 	c.SessionTicketsDisabled = true
 	if m.VerifyIncoming {
 		c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, m.authorities

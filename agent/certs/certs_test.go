@@ -195,7 +195,8 @@ func TestRenewal(t *testing.T) {
 		time.Sleep(time.Minute)
 		expect("early", PhraseRenewed)
 
-		// Like chown, this repair changes neither the size, the mode nor the time of the file.
+		// Break the key file and then repair it, without changing its size, mode or modification
+		// time. A repair with chown is equally invisible to the poll.
 		second.Replace(t, files)
 		key := readFile(t, files.Key)
 		rewrite := func(text string) {

@@ -23,7 +23,8 @@ func (m *material) findWeakestIssuer() {
 // returns nil if c is a root or its issuer is unknown.
 //
 // Only the longest-lived chain matters, because peers accept any valid chain. A renewed or
-// cross-signed CA certificate therefore supersedes an old one.
+// cross-signed CA certificate therefore supersedes an old one. An unrelated certificate in a bundle
+// has no effect on the result.
 func weakestIssuer(c *x509.Certificate, candidates []*x509.Certificate) (weakest *x509.Certificate) {
 	if signed(c, c) {
 		return nil

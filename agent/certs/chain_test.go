@@ -19,7 +19,8 @@ func TestChainExpiry(t *testing.T) {
 	now := time.Now()
 	days := func(at time.Time) int { return int(at.Sub(now).Hours() / 24) }
 	key := func(name string) ed25519.PrivateKey { return ed25519.NewKeyFromSeed(fmt.Appendf(nil, "%32s", name)) }
-	// A name's suffix selects another key for the same subject.
+	// A name that ends in an apostrophe has the same subject as the name without it, but a
+	// different key.
 	subject := func(name string) pkix.Name { return pkix.Name{CommonName: strings.TrimSuffix(name, "'")} }
 	cert := func(name, issuer string, days int) string {
 		template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: subject(name), NotAfter: now.Add(time.Duration(24*days+1) * time.Hour)}

@@ -7,7 +7,8 @@ import (
 
 // Expiring is a certificate that has expired or will soon.
 type Expiring struct {
-	// File is empty for the certificate from auto_encrypt.
+	// File is the path of the file that holds the certificate. It is empty for the certificate from
+	// auto_encrypt.
 	File string
 	CA   bool
 	At   time.Time

@@ -47,7 +47,8 @@ func (s *Store) SetIssued(c *tls.Certificate) {
 // agent's auto_encrypt certificate. It requires [Config.AutoEncrypt].
 func (s *Store) Distrusted() <-chan struct{} { return s.current.Load().issued.distrusted }
 
-// issued holds an auto_encrypt certificate. It outlives reloads.
+// issued holds the certificate that the servers issued to this agent through auto_encrypt. A reload
+// of the configuration keeps this certificate.
 type issued struct {
 	certificate atomic.Pointer[tls.Certificate] // nil until the first one arrives
 	distrusted  chan struct{}

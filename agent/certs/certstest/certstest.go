@@ -45,7 +45,8 @@ func NewAuthority(t testing.TB, name string, options ...Option) *Pair {
 	return sign(t, c, nil, options)
 }
 
-// Issue makes a certificate for a DNS name, the name localhost and the address 127.0.0.1.
+// Issue creates a certificate that p signs. It is valid for the given DNS name, for localhost and
+// for 127.0.0.1.
 func (p *Pair) Issue(t testing.TB, name string, options ...Option) *Pair {
 	t.Helper()
 	return sign(t, template(name), p, options)
