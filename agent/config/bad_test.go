@@ -12,12 +12,13 @@ import (
 func TestBadFiles(t *testing.T) {
 	tests := []struct {
 		rule string
-		// Lines are parted by "|"; the place of the fault is behind the text.
+		// In hcl and json, "|" stands for a line break. hclAt and jsonAt give the expected position
+		// of the error as LINE:COLUMN.
 		hcl, hclAt   string
 		json, jsonAt string
 		want         string
 	}{
-		// Keys, types and values.
+		// Errors in keys, types and values.
 		{"unknown key", `# one|  datacentre = "x"`, "2:3", `{|  "datacentre": "x"|}`, "2:3", `invalid config key datacentre (did you mean "datacenter"?)`},
 		{"unknown key of an object", `ports {|  htpp = 1|}`, "2:3", `{"ports": {|  "htpp": 1}}`, "2:3", `invalid config key ports.htpp (did you mean "ports.http"?)`},
 		{"unknown key of a check", `check { id = "c"|intervl = "1s" }`, "2:1", `{"check": {"id": "c",|"intervl": "1s"}}`, "2:1", `invalid config key check.intervl (did you mean "check.interval"?)`},
@@ -40,7 +41,7 @@ func TestBadFiles(t *testing.T) {
 		{"address that conflicts with a default", `ports {| http = 8300|}`, "2:9", `{"ports":|{"http": 8300}}`, "2:10", `ports.http: HTTP at 127.0.0.1:8300 conflicts with server RPC at 127.0.0.1:8300`},
 		{"addresses that clash", `ports {| http = 8600|}`, "2:9", `{"ports":|{"http": 8600}}`, "2:10", `ports.http: HTTP at 127.0.0.1:8600 conflicts with DNS at 127.0.0.1:8600`},
 
-		// The agent.
+		// Errors in the agent's own settings.
 		{"no data_dir", `data_dir = ""`, "1:12", `{"data_dir": ""}`, "1:14", `data_dir must be set: the directory where the agent stores its state`},
 		{"both ways of bootstrapping", `bootstrap = true, bootstrap_expect = 3`, "1:38", `{"bootstrap": true, "bootstrap_expect": 3}`, "1:41", `bootstrap_expect = 3 and bootstrap = true are mutually exclusive`},
 		{"bootstrapping a client", `server = false`, "10-good.hcl:3:20", `{"server": false}`, "10-good.hcl:3:20", `bootstrap_expect = 1 needs server = true`},
@@ -57,7 +58,7 @@ func TestBadFiles(t *testing.T) {
 		{"policy of the last resort", `acl { down_policy = "maybe" }`, "1:21", `{"acl": {"down_policy": "maybe"}}`, "1:25", `acl.down_policy must be one of allow, deny, extend-cache, async-cache, but is "maybe"`},
 		{"watch", `watches { type = "key", args = ["x"] }`, "1:9", `{"watches": [{"type": "key", "args": ["x"]}]}`, "1:14", `watch of type key: key must be set`},
 
-		// Services.
+		// Errors in service definitions.
 		{"service without a name", `service {|  port = 1|}`, "1:9", `{"service":|{"port": 1}}`, "2:1", `service "": Missing service name`},
 		{"metadata of a service", `service {|  name = "x"|  meta { "a b" = "c" }|}`, "3:10", `{"service": {"name": "x", "meta":|{"a b": "c"}}}`, "2:2", `service "x": Invalid Service Meta: Couldn't load metadata pair ('a b', 'c'): Key contains invalid characters`},
 		{"weight while passing", `service {|  name = "x"|  weights { passing = 0 }|}`, "3:23", `{"service": {"name": "x", "weights":|{"passing": 0}}}`, "2:13", `service "x": weights: Passing must be greater than 0`},
@@ -69,7 +70,7 @@ func TestBadFiles(t *testing.T) {
 			`service "x": Invalid service: a socket path ("/s") cannot be combined with an address or a port`},
 		{"reserved service", `service {|  name = "consul"|}`, "2:10", `{"service": {"name": "consul"}}`, "1:22", `service ID "consul" is reserved for the servers of the cluster`},
 
-		// Checks.
+		// Errors in check definitions.
 		{"interval and TTL", `check { id = "c", ttl = "1s", interval = "1s" }`, "1:25", `{"check": {"id": "c", "ttl": "1s", "interval": "1s"}}`, "1:30", `check "c": Invalid check: Interval and TTL cannot both be specified`},
 		{"HTTP without interval", `check { id = "c", http = "http://x" }`, "1:7", `{"check": {"id": "c", "http": "http://x"}}`, "1:11", noInterval},
 		{"HTTP with TTL", `check { id = "c", http = "http://x", ttl = "1s" }`, "1:7", `{"check": {"id": "c", "http": "http://x", "ttl": "1s"}}`, "1:11", noInterval + " (ttl cannot be combined with http: "},
@@ -98,7 +99,7 @@ func TestBadFiles(t *testing.T) {
 		{"check of a service", `services = [{ name = "a" },|{ name = "x", checks = [{ ttl = "1s" },|{ tcp = "x:1" }] }]`, "3:1", `{"services": [{"name": "a"},|{"name": "x", "checks": [{"ttl": "1s"},|{"tcp": "x:1"}]}]}`, "3:1",
 			`check 2 of service "x": Invalid check: Interval must be > 0`},
 
-		// What must not be lost without a word.
+		// Syntax errors, which must not make the parser drop a setting silently.
 		{"missing comma", `retry_join = ["a"|"b"]`, "2:1", `{"retry_join": ["a"|"b"]}`, "2:1", ``},
 		{"block left open", `service {|  name = "x"|`, "3:1", `{"service": {|  "name": "x"|`, "3:1", ``},
 		{"value left out", `datacenter =|`, "2:1", `{"datacenter":|}`, "2:1", ``},

@@ -46,7 +46,8 @@ func (r *resolver) joining() {
 }
 
 // joinAddresses validates and returns the join addresses in a list setting, with templates
-// expanded. Cloud auto-join entries are returned unexpanded.
+// expanded. Cloud auto-join entries are returned unexpanded. Host names are not looked up here but
+// each time they are used, because their DNS records can change.
 func (r *resolver) joinAddresses(path string) []string {
 	var out []string
 	for i, text := range r.list(path) {

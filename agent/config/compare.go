@@ -37,6 +37,11 @@ func (c Change) String() string { return c.Key + ": " + c.Text }
 
 // Compare reports what changes when an agent reloads the configuration next. started is the
 // configuration that the agent started with, and running is the one that it loaded most recently.
+//
+// A reloadable key is compared with its value in running. A key that needs a restart is compared
+// with its value in started, which the agent still uses. Compare works on the merged settings
+// rather than on the fields of Config, so that it can name keys as the user wrote them, and hide
+// the values of secret keys.
 func Compare(started, running, next *Config) Report {
 	report := Report{Warnings: newWarnings(running.Warnings, next.Warnings)}
 	for _, c := range changes(running, next) {
@@ -182,7 +187,7 @@ func (s setting) show(key *Key) string {
 }
 
 // compareLists describes which definitions were added, changed and removed, matching them by ID. It
-// returns "" if there is no difference.
+// returns "" if there is no difference. The order of the definitions has no meaning.
 func compareLists[D any](old, new []D, id func(*D) string) string {
 	before := map[string]*D{}
 	for i := range old {

@@ -15,7 +15,7 @@ import (
 // Config is a resolved configuration: defaults are filled in, address templates are expanded, and
 // all values are valid. It must not be modified.
 type Config struct {
-	// Identity.
+	// These fields identify the agent and its datacenter.
 	Datacenter        string
 	PrimaryDatacenter string
 	NodeName          string
@@ -29,7 +29,7 @@ type Config struct {
 	TaggedAddresses map[string]string
 	Locality        *catalog.Locality
 
-	// Mode.
+	// These fields select the agent's role, and how it runs.
 	Dev             bool
 	Server          bool
 	Bootstrap       bool // this server may elect itself leader
@@ -83,7 +83,7 @@ type Config struct {
 	AdvertiseReconnectTimeout time.Duration // if zero, no timeout is advertised to other agents
 	ServerRejoinAgeMax        time.Duration
 
-	// Gossip.
+	// These fields configure gossip.
 	Encrypt               []byte // 16, 24 or 32 bytes, or nil
 	EncryptVerifyIncoming bool
 	EncryptVerifyOutgoing bool
@@ -101,12 +101,12 @@ type Config struct {
 	LeaveOnTerminate     bool
 	SkipLeaveOnInterrupt bool
 
-	// DNS.
+	// These fields configure the DNS server.
 	Domain    string // lower case, with a trailing dot
 	AltDomain string
 	DNS       DNS
 
-	// HTTP.
+	// These fields configure the HTTP API.
 	HTTPResponseHeaders              map[string]string
 	HTTPBlockEndpoints               []string
 	HTTPMaxHeaderBytes               int
@@ -123,13 +123,13 @@ type Config struct {
 	// UIPath is the URL path of the Web UI, such as "/ui/". It is empty if the Web UI is disabled.
 	UIPath string
 
-	// TLS.
+	// TLS holds the certificate files and TLS settings for each kind of connection.
 	TLS         certs.Config
 	AutoEncrypt AutoEncrypt
 	// AgentTLSForChecks makes health checks use the agent's CA certificates and client certificate.
 	AgentTLSForChecks bool
 
-	// Limits.
+	// These fields limit what clients may request.
 	SessionTTLMin         time.Duration
 	KVMaxValueSize        int64
 	TxnMaxReqLen          int64
@@ -153,7 +153,7 @@ type Config struct {
 	RequestWriteRate  float64
 	LeaveDrainTime    time.Duration
 
-	// Raft.
+	// These fields configure Raft on a server.
 	RaftMultiplier        int
 	RaftSnapshotThreshold int
 	RaftSnapshotInterval  time.Duration
@@ -163,7 +163,7 @@ type Config struct {
 	// Autopilot holds the initial Autopilot settings of a new cluster.
 	Autopilot Autopilot
 
-	// Services and checks from files.
+	// These fields hold the services and checks that the configuration files define.
 	Services            []check.Registration
 	Checks              []check.Definition
 	CheckOutputMaxSize  int
@@ -177,7 +177,7 @@ type Config struct {
 	// Watches holds the watches from the configuration files, in the order of their definition.
 	Watches []watch.Definition
 
-	// Logging.
+	// These fields configure the agent's log.
 	LogLevel slog.Level // the trace level is LevelTrace
 	LogJSON  bool
 	// AuditFile is the path of the audit log, or empty. It is rotated like LogFile.

@@ -22,7 +22,7 @@ func TestDecodeFaults(t *testing.T) {
 	tests := []struct {
 		name, format, text, want string
 	}{
-		// Keys that nobody knows.
+		// Unknown keys.
 		{"unknown key", "json", `{"nonsense": 1}`, `f.json:1:2: invalid config key nonsense`},
 		{"unknown key with a neighbour", "json", `{"ports": {"htpp": 1}}`, `f.json:1:12: invalid config key ports.htpp (did you mean "ports.http"?)`},
 		{"unknown key of another object", "hcl", `udp_answer_limit = 3`, `f.hcl:1:1: invalid config key udp_answer_limit (did you mean "dns_config.udp_answer_limit"?)`},
@@ -46,7 +46,7 @@ func TestDecodeFaults(t *testing.T) {
 		{"service with a label", "hcl", `service "web" { port = 1 }`, `f.hcl:1:9: invalid config key service.web`},
 		{"all at once", "hcl", "aaaaaaa = 1\nserver = 1\nbbbbbbb = 2", "f.hcl:1:1: invalid config key aaaaaaa\nf.hcl:2:10: server must be a boolean, not a number (\"1\")\nf.hcl:3:1: invalid config key bbbbbbb"},
 
-		// Values of another type.
+		// Values of the wrong type.
 		{"number in quotes", "json", `{"ports": {"http": "80"}}`, `f.json:1:20: ports.http must be a number, not a string ("80")`},
 		{"truth in quotes", "hcl", `server = "true"`, `f.hcl:1:10: server must be a boolean, not a string ("true")`},
 		{"truth as a number", "hcl", `server = 1`, `f.hcl:1:10: server must be a boolean, not a number ("1")`},
@@ -73,7 +73,7 @@ func TestDecodeFaults(t *testing.T) {
 		{"strategy", "hcl", `dns_config { recursor_strategy = "best" }`, `f.hcl:1:34: dns_config.recursor_strategy must be one of sequential, random, but is "best"`},
 		{"version of TLS", "hcl", `tls { defaults { tls_min_version = "tls12" } }`, `tls.defaults.tls_min_version must be one of TLS_AUTO, TLSv1_0, TLSv1_1, TLSv1_2, TLSv1_3, but is "tls12"`},
 
-		// Blocks that HCL gives twice.
+		// Blocks that are repeated in HCL.
 		{"object", "hcl", "ports { http = 1 }\nports { dns = 2 }", `f.hcl:2:1: ports is given twice, first in line 1; merge the blocks`},
 		{"map", "hcl", "node_meta { a = \"1\" }\nnode_meta { b = \"2\" }", `f.hcl:2:1: node_meta is given twice, first in line 1; merge the blocks`},
 		{"second service block", "hcl", "service { name = \"a\" }\nservice { prot = 1 }", `f.hcl:2:11: invalid config key service[1].prot (did you mean "service.port"?)`},

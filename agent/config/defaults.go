@@ -3,8 +3,9 @@ package config
 // builtIn is the source name in the positions of default values.
 const builtIn = "the defaults"
 
-// defaults holds the default settings, in HCL. A key that is not listed here defaults to its zero
-// value, or is derived from other settings.
+// defaults holds the default settings, in HCL. They pass through the same validation as a user's
+// file. A key that is not listed here defaults to its zero value, or is derived from other
+// settings.
 const defaults = `
 datacenter   = "dc1"
 bind_addr    = "0.0.0.0"

@@ -112,7 +112,8 @@ func (r *resolver) newCheckID(ids checkIDs, s record, d *check.Definition) {
 	ids[d.ID] = checkPlace{s.pos, d.ServiceID}
 }
 
-// runnable checks whether this agent may run a check, and warns about its definition.
+// runnable records an error if this agent cannot run the check d: its ID is reserved, script checks
+// are disabled, or this platform lacks its type. It also warns about mistakes in the definition.
 func (r *resolver) runnable(s record, d *check.Definition) {
 	name := shorten(d.ID)
 	if d.ID == health.SerfHealth || d.ID == health.NodeMaintenance || strings.HasPrefix(d.ID, health.ServiceMaintenancePrefix) {

@@ -24,6 +24,9 @@ type Definitions struct {
 //
 // If path is a directory, ParseDefinitions reads the files that -config-dir would read, in the same
 // order.
+//
+// Script checks are accepted, because the definitions are sent to a running agent, whose settings
+// may allow them.
 func ParseDefinitions(path string) (*Definitions, error) {
 	files, errs, err := parseFiles(path)
 	if err != nil {

@@ -181,8 +181,8 @@ func TestReplacedService(t *testing.T) {
 	if strings.Join(c.Warnings, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(c.Warnings, "\n"), strings.Join(want, "\n"))
 	}
-	// The agent takes them in this order, so that the last of a check's definitions
-	// is the one that counts.
+	// The agent registers the services in this order, so the last definition of a check takes
+	// effect.
 	if len(c.Services) != 2 || c.Services[0].Service.ID != "b" || c.Services[1].Checks[0].TTL != 3*time.Second {
 		t.Errorf("got %+v", c.Services)
 	}
@@ -287,7 +287,8 @@ func TestParseServicesWarnings(t *testing.T) {
 		`name = "a", check { http = "http://h", interval = "1s", method = "get" }`: "not in upper case",
 		`name = "a", check { http = "http://h", interval = "1s", method = "G T" }`: "every run will fail",
 		`name = "a", check { ttl = "1m", success_before_passing = 2 }`:             "has no effect",
-		// The agent may have this program and this service.
+		// These two definitions cause no warning, because the agent that receives them may have the
+		// program and the aliased service.
 		`name = "a", check { args = ["/no/such/program"], interval = "1s" }`: "",
 		`name = "a", check { alias_service = "b" }`:                          "",
 	} {

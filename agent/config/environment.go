@@ -13,7 +13,8 @@ import (
 
 // Environment variables that deployments written for Consul's container image set. That image
 // applies them in an entry point script. Muster's default image has no shell, so the agent applies
-// them itself.
+// them itself. Deployments often enable ACLs through CONSUL_LOCAL_CONFIG, so ignoring that variable
+// could start an unprotected agent.
 const (
 	envLocalConfig     = "CONSUL_LOCAL_CONFIG"
 	envBindInterface   = "CONSUL_BIND_INTERFACE"
@@ -22,6 +23,9 @@ const (
 
 // envImageRoot names the variable with which Muster's container image tells the agent that it runs
 // in that image. See [image].
+//
+// The image uses a variable rather than an entry point script, because a variable also applies to a
+// container that replaces the entry point.
 const envImageRoot = "MUSTER_IMAGE_ROOT"
 
 // environment holds the values of the environment variables that affect the configuration.

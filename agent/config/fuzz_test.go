@@ -94,7 +94,7 @@ func FuzzLoad(f *testing.F) {
 func FuzzJSON(f *testing.F) {
 	seeds(f, ".json", `{"a": [1, 2.5e3, null, true, {"b": "\ud83d\ude00"}]}`, `{"a": "\ud800"}`, `{"services": [{"name": "a"}]}`)
 	f.Fuzz(func(t *testing.T, text []byte) {
-		// What is accepted is what encoding/json accepts.
+		// A document that the parser accepts must also be valid for encoding/json.
 		if root := digest(t, formatJSON, text); root != nil && len(text) > 0 && text[0] == '{' && !json.Valid(text) {
 			t.Errorf("%q is no JSON", text)
 		}

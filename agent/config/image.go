@@ -66,7 +66,8 @@ func (i image) dataSettings(s Sources, all File, errs *problems) File {
 }
 
 // dataDir chooses among the configured directory, /data and /consul/data. It prefers a directory
-// that already holds an agent's data, then one on a mounted volume, and falls back to /data.
+// that already holds an agent's data, then one on a mounted volume, and falls back to /data. A
+// container that is upgraded to a new image therefore never starts without its old state.
 func (i image) dataDir(configured string) string {
 	var first []string
 	if configured != "" {

@@ -113,7 +113,7 @@ var (
 	fullPort  = &Range{0, MaxPort}
 )
 
-// tlsVersions are the values of tls_min_version.
+// tlsVersions lists the valid values of the key tls_min_version.
 var tlsVersions = []string{"TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"}
 
 // keys is the table of all configuration keys. It is in the order of the documentation: the general
@@ -124,7 +124,7 @@ var keys = slices.Concat(agentKeys, wanKeys, aclKeys, tlsKeys, protocolKeys, lat
 // agentKeys holds the general agent settings. Most are implemented. An unsupported key is listed
 // here if readers would look for it next to a related key.
 var agentKeys = []Key{
-	// Identity and mode.
+	// The agent's identity and role.
 	{Path: "datacenter", Type: String, Flag: "datacenter", Usage: "`name` of the datacenter"},
 	{Path: "primary_datacenter", Type: String, Usage: "datacenter that owns ACL policies, roles and global tokens; defaults to `datacenter`"},
 	{Path: "node_name", Type: String, Flag: "node", Usage: "`name` of this node; defaults to the host name"},
@@ -181,7 +181,7 @@ var agentKeys = []Key{
 	{Path: "unix_sockets.group", Type: String, Usage: "group of Unix sockets, as a name or GID"},
 	{Path: "unix_sockets.mode", Type: String, Usage: "permissions of Unix sockets in octal, such as `0660`"},
 
-	// Joining.
+	// Joining a cluster.
 	{Path: "retry_join", Type: Strings, Flag: "retry-join", Usage: "`address` of an agent to join, with retries; may be repeated"},
 	{Path: "retry_interval", Type: Duration, Flag: "retry-interval", Usage: "`duration` between join attempts"},
 	{Path: "retry_max", Type: Int, Range: natural, Flag: "retry-max", Usage: "maximum `number` of join attempts; 0 means unlimited"},
@@ -192,7 +192,7 @@ var agentKeys = []Key{
 	{Path: "advertise_reconnect_timeout", Type: Duration, Usage: "overrides the `reconnect_timeout` that other agents apply to this client agent"},
 	{Path: "server_rejoin_age_max", Type: Duration, Usage: "longest time that a server may have been offline. A server that was offline for longer refuses to start"},
 
-	// Gossip.
+	// Gossip between the agents.
 	{Path: "serf_lan", Type: String, Flag: "serf-lan-bind", Usage: "`address` to bind for LAN gossip"},
 	{Path: "serf_lan_allowed_cidrs", Type: Strings, Flag: "serf-lan-allowed-cidrs", Usage: "`CIDR` block from which LAN gossip is accepted; may be repeated"},
 	{Path: "encrypt", Type: String, Flag: "encrypt", Usage: "initial gossip encryption `key` of 16, 24 or 32 bytes in base64; an existing keyring file takes precedence", Secret: true},
@@ -212,7 +212,7 @@ var agentKeys = []Key{
 	{Path: "leave_on_terminate", Type: Bool, Usage: "leave the cluster on SIGTERM; defaults to true on client agents and false on servers", Derived: true},
 	{Path: "skip_leave_on_interrupt", Type: Bool, Usage: "do not leave the cluster on SIGINT; defaults to true on servers and false on client agents", Derived: true},
 
-	// DNS.
+	// The DNS server.
 	{Path: "domain", Type: String, Flag: "domain", Usage: "DNS `domain` to serve"},
 	{Path: "alt_domain", Type: String, Flag: "alt-domain", Usage: "additional DNS `domain` to serve"},
 	{Path: "recursors", Type: Strings, Flag: "recursor", Usage: "IP `address` or host name, with an optional port, of an upstream DNS server for other domains; may be repeated", Reloadable: true},
@@ -237,7 +237,7 @@ var agentKeys = []Key{
 	{Path: "dns_config.soa.expire", Type: Int, Usage: "SOA expiry time in seconds", Range: seconds, Reloadable: true},
 	{Path: "dns_config.soa.min_ttl", Type: Int, Usage: "negative caching TTL in seconds", Range: seconds, Reloadable: true},
 
-	// HTTP.
+	// The HTTP API.
 	{Path: "http_config", Type: Object},
 	{Path: "http_config.block_endpoints", Type: Strings, Usage: "path prefixes to block, such as `/v1/agent`"},
 	{Path: "http_config.allow_write_http_from", Type: Strings, Flag: "allow-write-http-from", Usage: "`CIDR` block from which HTTP writes are allowed; may be repeated"},
@@ -253,7 +253,7 @@ var agentKeys = []Key{
 	{Path: "translate_wan_addrs", Type: Bool, Usage: "return the WAN addresses of nodes and services in other datacenters"},
 	{Path: "enable_debug", Type: Bool, Usage: "serve profiles at `/debug/pprof`", Reloadable: true},
 
-	// Checks.
+	// Health checks.
 	{Path: "enable_script_checks", Type: Bool, Flag: "enable-script-checks", Usage: "allow script checks, both those in configuration files and those registered through the HTTP API"},
 	{Path: "enable_local_script_checks", Type: Bool, Flag: "enable-local-script-checks", Usage: "allow script checks in configuration files, but not through the HTTP API"},
 	{Path: "disable_remote_exec", Type: Bool, Usage: "disable remote execution with `muster exec`"},
@@ -264,7 +264,7 @@ var agentKeys = []Key{
 	{Path: "check_output_max_size", Type: Int, Range: positive, Flag: "check_output_max_size", Usage: "maximum size of check output in `bytes`"},
 	{Path: "discard_check_output", Type: Bool, Usage: "do not store check output", Reloadable: true},
 
-	// Watches.
+	// Watches, which run a handler when data changes.
 	{Path: "watches", Type: Objects, Usage: "watches, each of which invokes a handler when its data changes", Reloadable: true},
 	{Path: "watches.type", Type: String, OneOf: watch.Types(), Usage: "type of data to watch"},
 	{Path: "watches.args", Type: Any, Usage: "handler program and its arguments, as a list of strings"},
@@ -320,7 +320,7 @@ var agentKeys = []Key{
 	{Path: "performance.grpc_keepalive_timeout", Type: Duration, Support: Mesh},
 	{Path: "performance.enable_xds_load_balancing", Type: Bool, Support: Mesh},
 
-	// Limits.
+	// Limits on requests, connections and memory.
 	{Path: "limits", Type: Object},
 	{Path: "limits.http_max_conns_per_client", Type: Int, Usage: "maximum concurrent HTTP connections per client address; 0 or less means unlimited. If `shared_node` is set, the default is unlimited. Otherwise, if the process may open fewer than 4,000 files, the default is half of its open file limit, but at least 200", Reloadable: true},
 	{Path: "limits.https_handshake_timeout", Type: Duration, Usage: "TLS handshake timeout of HTTPS connections"},
@@ -337,7 +337,7 @@ var agentKeys = []Key{
 	{Path: "limits.request_limits.read_rate", Type: Float, Usage: "rate limit for reads, per second; -1 means unlimited", Reloadable: true},
 	{Path: "limits.request_limits.write_rate", Type: Float, Usage: "rate limit for writes, per second; -1 means unlimited", Reloadable: true},
 
-	// Logging.
+	// The agent's log.
 	{Path: "log_level", Type: String, Flag: "log-level", Usage: "log `level`: trace, debug, info, warn or error", Reloadable: true},
 	{Path: "log_json", Type: Bool, Flag: "log-json", Usage: "write the log as JSON"},
 

@@ -1,12 +1,13 @@
 package config
 
-// accessPolicies are the values of default_policy, downPolicies those of down_policy.
+// accessPolicies lists the valid values of acl.default_policy, and downPolicies lists the valid
+// values of acl.down_policy.
 var (
 	accessPolicies = []string{"allow", "deny"}
 	downPolicies   = []string{"allow", "deny", "extend-cache", "async-cache"}
 )
 
-// aclKeys are the keys of access control.
+// aclKeys holds the configuration keys for ACLs.
 var aclKeys = []Key{
 	{Path: "acl", Type: Object},
 	{Path: "acl.enabled", Type: Bool, Usage: "enable ACLs"},

@@ -4,7 +4,7 @@ package config
 // service mesh, Consul Enterprise, and deprecated names. It also has the implemented keys for the
 // Web UI, automatic reload, log files and telemetry.
 var laterKeys = []Key{
-	// Identity and mode.
+	// The agent's identity and role.
 	{Path: "experiments", Type: Strings, Support: Ignored},
 	{Path: "partition", Type: String, Support: Enterprise},
 	{Path: "segment", Type: String, Flag: "segment", Usage: "network segment `name`; not supported", Support: Refused, Note: "network segments are not supported"},
@@ -17,7 +17,7 @@ var laterKeys = []Key{
 	{Path: "reporting.license", Type: Object},
 	{Path: "reporting.license.enabled", Type: Bool, Support: Enterprise},
 
-	// Joining.
+	// Joining a cluster.
 	{Path: "primary_gateways", Type: Strings, Flag: "primary-gateway", Usage: "`address` of a mesh gateway; not supported", Support: Mesh},
 	{Path: "primary_gateways_interval", Type: Duration, Support: Mesh},
 	{Path: "auto_config", Type: Object},
@@ -29,7 +29,7 @@ var laterKeys = []Key{
 	{Path: "auto_config.ip_sans", Type: Strings, Support: Later},
 	{Path: "auto_config.authorization", Type: Any, Support: Later},
 
-	// DNS.
+	// The DNS server.
 	{Path: "dns_config.use_cache", Type: Bool, Support: Ignored, Reloadable: true},
 	{Path: "dns_config.cache_max_age", Type: Duration, Support: Ignored, Reloadable: true},
 	{Path: "dns_config.prefer_namespace", Type: Bool, Support: Enterprise},
@@ -54,7 +54,7 @@ var laterKeys = []Key{
 	// Checks and sessions.
 	{Path: "enable_central_service_config", Type: Bool, Support: Ignored},
 
-	// Misc.
+	// Keys that belong to none of the other groups.
 	{Path: "disable_update_check", Type: Bool, Support: Ignored},
 	{Path: "disable_anonymous_signature", Type: Bool, Support: Ignored},
 	{Path: "auto_reload_config", Type: Bool, Flag: "auto-reload-config", Usage: "reload automatically when a configuration file changes"},

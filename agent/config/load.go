@@ -18,6 +18,10 @@ func Load(s Sources) (*Config, error) {
 // it only warns about TLS files that it cannot open, since the configuration may be meant for
 // another host. Files that define only services and checks need no other settings, unless a path
 // is a directory. Format is as in [Sources].
+//
+// Validate runs the same code as Load, so it also finds invalid node IDs, gossip keys, watches and
+// owners of Unix sockets. It does not check conditions that can change before the agent starts,
+// such as ports in use or the contents of the data directory.
 func Validate(paths []string, format string) (warnings []string, err error) {
 	return validate(paths, format, thisHost())
 }

@@ -137,12 +137,13 @@ func TestFolder(t *testing.T) {
 	if err := os.Symlink(filepath.Join(dir, "a.json"), filepath.Join(dir, "z.json")); err != nil {
 		t.Fatal(err)
 	}
-	if listener, err := net.Listen("unix", filepath.Join(dir, "s.hcl")); err == nil { // where sockets can be made
+	if listener, err := net.Listen("unix", filepath.Join(dir, "s.hcl")); err == nil { // fails on systems without Unix sockets
 		defer listener.Close()
 	} else if err := os.Symlink(os.DevNull, filepath.Join(dir, "s.hcl")); err != nil {
 		t.Fatal(err)
 	}
-	// Emacs locks a.json by a link to nowhere, macOS keeps attributes of files beside them.
+	// Add helper files that must be skipped: the dangling link with which Emacs locks a.json, and a
+	// file in which macOS keeps the attributes of another file.
 	if err := os.Symlink("me@here.123:456", filepath.Join(dir, ".#a.json")); err != nil {
 		t.Fatal(err)
 	}
@@ -380,7 +381,8 @@ func TestCompareWithZeros(t *testing.T) {
 	if report := Compare(plain, plain, with("raft_prevote_disabled = false\nretry_join = []\ndns_config { only_passing = false, node_ttl = \"0s\" }\nnode_meta {}")); len(report.Applied)+len(report.Restart) > 0 {
 		t.Errorf("got %+v", report)
 	}
-	// A server stays by default, a client leaves.
+	// The default of leave_on_terminate depends on whether the agent is a server, so setting it
+	// counts as a change.
 	if report := Compare(plain, plain, with("leave_on_terminate = false")); len(report.Restart) != 1 {
 		t.Errorf("got %+v", report)
 	}

@@ -16,7 +16,8 @@ func TestReloadReportsOnlyNewWarnings(t *testing.T) {
 		{"repeated", []string{"a.hcl:1:1: x"}, []string{"a.hcl:1:1: x", "a.hcl:2:1: x"}, []string{"a.hcl:2:1: x"}},
 		{"in another file", []string{"a.hcl:1:1: x"}, []string{"b.hcl:1:1: x"}, []string{"b.hcl:1:1: x"}},
 	} {
-		// The warnings at the start do not count: a mistake that was corrected and made again is new.
+		// Only the warnings of the running configuration are compared, not those from the agent's
+		// start. A mistake that was corrected and then made again is therefore reported as new.
 		started := &Config{Warnings: c.next}
 		if got := Compare(started, &Config{Warnings: c.old}, &Config{Warnings: c.next}).Warnings; !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)

@@ -35,7 +35,8 @@ type resolver struct {
 	host host
 	out  *Config
 	errs *problems
-	// partial is set if there are only services and checks, and the agent's settings are unknown.
+	// partial is set if the sources define only services and checks. The other settings of the
+	// agent that will load them are then unknown.
 	partial bool
 	// aliases collects the alias checks that mirror the health of a service on this agent.
 	aliases []alias

@@ -190,7 +190,7 @@ func TestExpect(t *testing.T) {
 	if c.SerfLANAddr != c.BindAddr || c.Encrypt != nil || !c.EncryptVerifyIncoming || c.RPCMaxConnsPerClient != 100 || c.ReconnectTimeout != 72*time.Hour {
 		t.Errorf("got %+v", c)
 	}
-	// An agent of development that is told not to be a server is none.
+	// With server = false, a development agent is not a server, and does not bootstrap a cluster.
 	if c, err = load(Sources{Dev: true, HCL: []string{`server = false`}}, testHost()); err != nil || c.Server || c.Bootstrap {
 		t.Errorf("got %+v, %v", c, err)
 	}
@@ -281,7 +281,7 @@ func TestPlace(t *testing.T) {
 func TestAdvertiseLocal(t *testing.T) {
 	tests := []struct {
 		addresses string
-		want      string // what others are told, or the error
+		want      string // the advertised address, or the error
 		warning   string
 	}{
 		{"169.254.7.1 fe80::1", "169.254.7.1", "advertising 169.254.7.1, the only non-public IPv4 address of this host: it is link-local"},
@@ -316,7 +316,7 @@ func TestAdvertise(t *testing.T) {
 		name      string
 		addresses []string
 		text      string
-		want      string // lan, wan, and those by family
+		want      string // the LAN and WAN addresses, and those of each address family
 	}{
 		{"the only private one", []string{"203.0.113.1", "10.1.1.1", "fd00::1"}, `bind_addr = "0.0.0.0"`, "10.1.1.1 10.1.1.1 10.1.1.1 - 10.1.1.1 -"},
 		{"of a carrier", []string{"100.64.0.1"}, `bind_addr = "0.0.0.0"`, "100.64.0.1 100.64.0.1 100.64.0.1 - 100.64.0.1 -"},

@@ -39,7 +39,7 @@ func TestSamples(t *testing.T) {
 	servers := map[string]*Config{}
 	for _, entry := range entries {
 		if formatOf(entry.Name()) == "" {
-			continue // what is not for Muster has a test of its own
+			continue // files for other programs have their own tests
 		}
 		t.Run(entry.Name(), func(t *testing.T) {
 			s := Sources{Files: []string{filepath.Join(samples, entry.Name())}}

@@ -32,7 +32,7 @@ type Sources struct {
 	Format string
 	// partial accepts files that define only services and checks.
 	partial bool
-	// env is set by [Flags.Sources].
+	// env holds the environment variables that affect the configuration. [Flags.Sources] sets it.
 	env environment
 }
 

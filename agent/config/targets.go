@@ -21,7 +21,8 @@ func (r *resolver) alwaysFails(s record, d *check.Definition, key, format string
 	r.warnAs(incident.ConfigBroken, s.at(key), "check %q: %s: every run will fail", shorten(d.ID), key+fmt.Sprintf(format, args...))
 }
 
-// target warns about a check whose request is invalid on any agent.
+// target warns about a check that would fail on any agent, because its target, HTTP method or
+// headers are invalid.
 func (r *resolver) target(s record, d *check.Definition) {
 	if key, fault := d.TargetFault(); fault != "" {
 		r.alwaysFails(s, d, "check."+key, " %s", fault)
@@ -41,7 +42,8 @@ func (r *resolver) target(s record, d *check.Definition) {
 	}
 }
 
-// localTarget warns about a program that this host cannot run, and records aliases of this agent's services.
+// localTarget warns about a script check whose program this host cannot run. For an alias check of
+// a service on this agent, it records the alias for [resolver.warnAliasChecks].
 func (r *resolver) localTarget(s record, d *check.Definition) {
 	switch d.Kind() {
 	case check.Script:

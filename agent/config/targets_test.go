@@ -13,8 +13,8 @@ import (
 func TestHopelessDefinitions(t *testing.T) {
 	tests := []struct {
 		what string
-		text string // "|" parts lines
-		want string // of the warning, with the place; nothing if there is none
+		text string // "|" stands for a line break
+		want string // the warning with its position; empty if there is none
 	}{
 		{"TCP without a port", `check { id = "c", tcp = "10.0.0.1", interval = "1s" }`, `1:25: check "c": check.tcp = "10.0.0.1" has no port: specify a host and a port, as in "10.0.0.1:8080": every run will fail`},
 		{"method in lower case", `check { id = "c", http = "http://h", interval = "1s"|method = "Post" }`, `2:10: check "c": check.method = "Post" is not in upper case, so the check will fail with most servers: use "POST"`},

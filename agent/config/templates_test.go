@@ -29,7 +29,7 @@ func TestEveryAddressTemplateIsCompared(t *testing.T) {
 		text := hclFlag(key, value)[len("-hcl="):]
 		started, next := yielding(t, text, "10.0.0.1"), yielding(t, text, "10.0.0.2")
 		want := fmt.Sprintf("{[] [%s: its template now returns 10.0.0.2 instead of 10.0.0.1] []}", key)
-		// A reload does not apply the addresses, so the next one reports them again.
+		// A reload does not apply the new addresses, so the next reload must report them again.
 		for _, running := range []*Config{started, next} {
 			if got := fmt.Sprint(Compare(started, running, next)); got != want {
 				t.Errorf("got %s, want %s", got, want)

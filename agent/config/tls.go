@@ -16,7 +16,8 @@ import (
 )
 
 // tls resolves the TLS settings for RPC between agents and for HTTPS. It reads the certificate
-// files to check that they are usable.
+// files to check that they are usable. That lets "muster validate" report the line of the
+// configuration that names a bad file.
 func (r *resolver) tls() {
 	c := r.out
 	c.TLS.Internal, c.TLS.HTTPS = r.tlsSection("internal_rpc"), r.tlsSection("https")
@@ -134,7 +135,8 @@ func (r *resolver) failOnce(path, format string, args ...any) {
 //
 // As in Consul, a relative path is resolved against the agent's working directory. If nothing
 // exists there, it is resolved against the directory of the configuration file. A configuration
-// file can therefore be moved together with the files that it names.
+// file can therefore be moved together with the files that it names. If both files exist and
+// differ, a warning says which one the agent uses.
 func (r *resolver) file(key string) string {
 	name := r.text(key)
 	if name == "" || filepath.IsAbs(name) {

@@ -125,14 +125,15 @@ func TestTLSFilesBesideTheirConfiguration(t *testing.T) {
 		}
 	}
 	look(folder, "")
-	// As with Consul, what is in the working folder counts.
+	// As in Consul, a file in the working directory takes precedence over the file next to the
+	// configuration.
 	take(own.Cert, "own.pem")
 	take(own.Key, "own-key.pem")
 	look(here, "")
 	take(other.Cert, "own.pem")
 	take(other.Key, "own-key.pem")
 	look(here, `tls.defaults.cert_file = "own.pem" resolves to the file in the working directory, not the different file next to `+filepath.Join(folder, "tls.hcl"))
-	// What is in neither place is missed beside the file that names it.
+	// If the file is in neither place, the error names the path next to the configuration file.
 	missing := filepath.Join(folder, "own-key.pem")
 	if err := errors.Join(os.Remove("own-key.pem"), os.Remove(missing)); err != nil {
 		t.Fatal(err)

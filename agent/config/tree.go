@@ -175,7 +175,7 @@ func (n *node) inert() bool {
 	return true
 }
 
-// The formats of files.
+// The formats of configuration files.
 const (
 	formatHCL  = "hcl"
 	formatJSON = "json"
@@ -183,6 +183,10 @@ const (
 
 // parse parses the text of a configuration file, and returns its root object. As in HCL version 1,
 // HCL text that begins with a brace is parsed as JSON.
+//
+// The text is first converted to UTF-8 without a byte-order mark, and its line endings are
+// normalized, so that positions in errors match what an editor shows. Encodings other than UTF-8
+// and UTF-16 are rejected, because a wrong guess of the code page would silently alter names.
 func parse(file, format string, text []byte) (*node, error) {
 	if len(text) > MaxFileSize {
 		return nil, fmt.Errorf("%s: %d bytes exceed the limit of %d for a configuration file", file, len(text), MaxFileSize)

@@ -13,10 +13,10 @@ import (
 func TestGivenTwice(t *testing.T) {
 	const last, both = ": only the last value is used", ": the lists are concatenated"
 	tests := []struct {
-		what, text string // lines are parted by "|"; what begins with a brace is JSON
-		path       string // of a key, whose value is then
+		what, text string // in text, "|" is a line break; text that begins with a brace is JSON
+		path       string // the key whose resulting value is checked
 		want       any
-		warning    string // behind the name of the source
+		warning    string // the expected warning, after the name of the source
 	}{
 		{"text", `domain = "a."|domain = "b."`, "domain", "b.", `2:1: domain is given twice, first at @1:1` + last},
 		{"text in JSON", `{"domain": "a.",| "domain": "b."}`, "domain", "b.", `2:2: domain is given twice, first at @1:2` + last},
@@ -51,7 +51,7 @@ func TestGivenTwice(t *testing.T) {
 func TestGivenTwiceInDefinitions(t *testing.T) {
 	tests := []struct {
 		what, format, text string
-		want               string // what the services are then
+		want               string // the resulting services
 		warnings           []string
 	}{
 		{"tags and port", "hcl", "service {\n name = \"a\"\n tags = [\"x\"]\n port = 1\n tags = [\"y\"]\n port = 2\n}", "a [x y] 2",

@@ -14,7 +14,8 @@ import (
 //
 // It waits until the files have stayed the same for [WatchInterval], so that an update that is
 // written in several steps causes one reload. Changes are detected by size, modification time and
-// symlink target, not by content.
+// symlink target, not by content. Watch polls because that works the same on every operating system
+// and file system.
 func Watch(ctx context.Context, s Sources, changed func()) {
 	ticker := time.NewTicker(WatchInterval)
 	defer ticker.Stop()

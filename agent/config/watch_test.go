@@ -21,7 +21,7 @@ func TestWatch(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		age = age.Add(time.Second) // whatever the file system's clock can tell apart
+		age = age.Add(time.Second) // large enough for any file system's timestamps
 		if err := os.Chtimes(path, age, age); err != nil {
 			t.Fatal(err)
 		}
