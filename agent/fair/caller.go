@@ -1,5 +1,5 @@
-// Package fair divides a limit among callers, so that the heaviest caller is limited first.
-// DESIGN.md lists the limits that callers share.
+// Package fair divides a limit among callers, so that the caller that uses the most of the limit is
+// restricted first. DESIGN.md lists the limits that callers share.
 package fair
 
 import (

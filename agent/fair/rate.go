@@ -10,8 +10,9 @@ import (
 // requests than drain in this time.
 const maxOverdraft = time.Hour
 
-// Rate is a rate limit that rejects the heaviest callers first. It is a leaky bucket that records the caller of each
-// admitted request, and drains the callers in turn. The zero value has no limit. It is safe for concurrent use.
+// Rate is a rate limit that rejects the heaviest callers first. It is a leaky bucket that records
+// the caller of each admitted request, and drains the callers in turn. The zero value has no limit.
+// It is safe for concurrent use. It admits or rejects a request at once, and never makes it wait.
 type Rate struct {
 	limited atomic.Bool
 
@@ -63,6 +64,10 @@ func (r *Rate) Allow(c Caller) bool {
 // The overdraft is larger for outer groups than for inner groups. A client can invent names at an
 // inner level, and each new name is a group that is below its share. If all levels had the same
 // limit, that client could use up the overdraft that the outer groups need.
+//
+// The innermost level may add at most one burst to the bucket, and each level above it one more.
+// With four levels, the bucket therefore holds at most five bursts. It still drains at the
+// configured rate, so that is the long-term rate.
 func (r *Rate) fits(c Caller) bool {
 	group, share := &r.bucket.root, float64(r.burst)
 	excess := int64(group.items) - r.burst

@@ -1,13 +1,17 @@
 package fair
 
-// Tree records the items that each caller holds. All callers in one tree must have paths of the same
-// length. The zero value is empty. A Tree is not safe for concurrent use, and must not be copied.
+// Tree records the items, such as connections, that each caller holds. It stores only callers that
+// currently hold an item, so rejected requests cost no memory.
+//
+// All callers in one tree must have paths of the same length. The zero value is empty. A Tree is
+// not safe for concurrent use, and must not be copied.
 type Tree[T any] struct {
 	root   node[T]
 	groups map[uint64]*node[T]
 }
 
-// node is a group or, at the lowest level, an item. Empty groups are removed.
+// node is an element of a [Tree]: a group of callers or, at the lowest level, an item. A group is
+// removed from the tree when it becomes empty.
 type node[T any] struct {
 	parent         *node[T]
 	first          *node[T] // first child; the children form a circular list
@@ -72,8 +76,8 @@ func (t *Tree[T]) Displaced(group, c Caller) (value T) {
 			break
 		}
 		heaviest, own := n.heaviestChild(), t.groups[key]
-		// Require a difference of at least two items. Otherwise, two callers would keep displacing
-		// each other.
+		// Require a difference of at least two items. Otherwise, two clients that reconnect
+		// immediately would displace each other endlessly.
 		if heaviest.items > own.count()+1 {
 			return heaviest.heaviestItem()
 		}
@@ -131,7 +135,7 @@ func (n *node[T]) count() int {
 	return n.items
 }
 
-// link appends a child.
+// link adds child to n as its last child.
 func (n *node[T]) link(child *node[T]) {
 	n.children++
 	if n.first == nil {
