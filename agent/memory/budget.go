@@ -27,8 +27,9 @@ type Budget struct {
 	held     map[*Reservation]struct{}
 	requests int64 // bytes of the waiting claims with Request set
 	retired  int64 // total bytes of replaced rows; see [Budget.Retire]
-	// ending holds the released channel of each reader that abortOutdated aborted most recently.
-	// [Budget.Reclaim] takes the channels, and waits on them.
+	// ending holds one channel for each reader that the last call of abortOutdated has aborted.
+	// Each channel is closed when its reader releases its reservation. [Budget.Reclaim] takes the
+	// channels, and waits on them.
 	ending   []chan struct{}
 	searched time.Time
 	counts   Usage
@@ -76,13 +77,16 @@ type Claim struct {
 	// Urgent marks a claim that must not wait behind others, such as one for a health report. The
 	// claim must have no Key. It is granted from a separate allowance, and queues normally only if
 	// that is used up. Claims with Abort can use only half of the allowance, because their clients
-	// can stall.
+	// can stall. A stalled upload therefore cannot delay a request that has arrived completely.
 	Urgent bool
 	// Received is the number of bytes that are already in memory, for a claim with Request set.
 	Received int
 	// Abort must make the operation release its reservation, usually by closing the connection. The
 	// budget calls it when a slow client holds memory that other claims wait for, and never after
 	// Release. It must not block, and may be nil.
+	//
+	// Closing the connection is the only way to make gRPC free a queued message. A slow client
+	// keeps its reservation as long as no other claim is waiting.
 	Abort func()
 }
 
@@ -123,8 +127,9 @@ func (b *Budget) Reserve(ctx context.Context, c Claim) (*Reservation, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// Cap a request at the capacity. It is granted alone either way, and a larger charge would use
-	// up the margin that Overdraw needs.
+	// Count a request as at most the budget's capacity. A request of that size is granted only when
+	// no other claim is held, just like a larger one. A larger charge would also use up the margin
+	// above the capacity that Overdraw needs.
 	if c.Request {
 		c.Bytes = int(min(int64(c.Bytes), b.capacity()))
 	}
@@ -140,6 +145,9 @@ func (b *Budget) Reserve(ctx context.Context, c Claim) (*Reservation, error) {
 // Overdraw grants a claim without waiting, for work that cannot be delayed. It lets the total use
 // reach 1.5 times the capacity, and beyond that fails with [mvcc.RetryLater]. Unlike
 // [Budget.Reserve], it also counts small claims.
+//
+// The dispatcher of ZooKeeper watch notifications uses Overdraw, and disconnects the watching
+// clients if it fails.
 func (b *Budget) Overdraw(c Claim) (*Reservation, error) {
 	if b == nil {
 		return nil, nil

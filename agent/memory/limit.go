@@ -23,7 +23,7 @@ const Configured = "limits.memory_bytes"
 // address space that is mapped but never touched.
 const dataSegment = "RLIMIT_DATA"
 
-// None is the limit on systems where it cannot be detected.
+// None is the Limit on systems where the memory limit cannot be detected. It restricts nothing.
 var None = Limit{Bytes: math.MaxInt64}
 
 // Usable returns the bytes that are left for data and requests, after subtracting the memory that
@@ -45,7 +45,9 @@ func (l Limit) Oversized() int64 { return l.Bytes / 100 * heapPercent }
 // estimated data size. It is never less than what an agent needs without data.
 func (l Limit) Heap() int64 { return max(l.Oversized(), baseBytes) }
 
-// Runtime returns the soft memory limit for the Go runtime.
+// Runtime returns the soft memory limit for the Go runtime, which is normally runtimePercent of the
+// limit. The share is lower for a small limit, of which the program's code takes a large part. It
+// is also lower under RLIMIT_DATA, which counts address space that is mapped but never touched.
 func (l Limit) Runtime() int64 {
 	least := l.Usable() / 100 * runtimePercent
 	if l.Source == dataSegment {

@@ -30,7 +30,9 @@ const (
 	// waitingBytes is the minimum amount of data that the client of a waiting request is assumed to
 	// have sent already.
 	waitingBytes = 64 << 10
-	// While claims wait, a reservation is aborted after maxHold plus one second per slowRate bytes.
+	// While other claims are waiting for memory, the budget aborts a reservation that has been held
+	// for too long. A reservation may be held for maxHold, plus one second for every slowRate bytes
+	// of its size.
 	maxHold  = 10 * time.Second
 	slowRate = 4 << 20
 	// abortInterval is the minimum time between two searches for slow reservations to abort.
@@ -65,8 +67,9 @@ const (
 	runtimePercent = 75
 	programBytes   = 40 << 20
 	crowdedPercent = 80
-	// The quota for clients is 1/clientShare of the limit, and at least minClients. One group may hold
-	// groupFactor times what is still free.
+	// The quota for the memory of clients is 1/clientShare of the memory limit, and at least
+	// minClients bytes. One group of clients may hold groupFactor times the part of the quota that
+	// is still free.
 	clientShare = 4
 	minClients  = 32 << 20
 	groupFactor = 3

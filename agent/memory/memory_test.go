@@ -7,7 +7,7 @@ import (
 )
 
 func TestAvailable(t *testing.T) {
-	// Each step adds a file to those before it.
+	// Each step adds one file to the fake file system, which keeps the files of the earlier steps.
 	root := fstest.MapFS{}
 	for _, step := range []struct {
 		file, text string

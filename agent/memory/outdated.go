@@ -21,6 +21,10 @@ func (b *Budget) Pin(abort func()) *Reservation {
 // A reader keeps in memory the rows that were current when it started. Retire therefore aborts each
 // reader since whose start more than limit() bytes have been replaced. The caller must also report
 // writes that replace nothing, because the limit falls as the data grows.
+//
+// The count can be too high, because it includes newer rows that the reader never saw. On a leader
+// whose heap is full, frequent writes can therefore abort a backup that keeps little memory. A
+// follower can still serve that backup.
 func (b *Budget) Retire(bytes int64, limit func() int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -43,7 +47,8 @@ func (b *Budget) Reclaim(bytes int64) bool {
 	}
 	b.mu.Lock()
 	if most := b.mostOutlasted(); b.ending == nil && most >= bytes {
-		// Also abort readers that are nearly as old, because they keep the same rows alive.
+		// Also abort the readers that may be keeping more than half as many replaced rows as the
+		// oldest reader, because they keep many of the same rows in memory.
 		b.abortOutdated(most / 2)
 	}
 	ending := b.ending
