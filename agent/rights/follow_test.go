@@ -37,7 +37,7 @@ func TestFollow(t *testing.T) {
 		}
 		change()
 		s.recheck(s.View())
-		expected := map[string]bool{"guess": true} // who is not known has nothing to wait for
+		expected := map[string]bool{"guess": true} // a query with an unknown token is woken at once
 		for _, token := range want {
 			expected[token] = true
 		}

@@ -186,7 +186,8 @@ func TestRead(t *testing.T) {
 			t.Errorf("management does not share the answer to a %T: %v", c.q, err)
 		}
 	}
-	// The token of a prepared query counts instead of that of who asks, and nothing beyond it.
+	// The token stored in a prepared query filters the result instead of the caller's token. The
+	// result shows no more than the stored token may read, even to a management token.
 	if got := s.read("some", &prepared.Execute{Name: "lent"}); !strings.Contains(got, "closed") {
 		t.Errorf("the token of the query shows %s", got)
 	}

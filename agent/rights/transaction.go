@@ -150,7 +150,8 @@ func (a *writer) nodeOperation(o *catalog.NodeOp) error {
 	if o.Verb == catalog.VerbGet {
 		want = acl.Read
 	}
-	// The ID takes precedence over the name.
+	// If the operation has both a node ID and a node name, the ID takes precedence. Check the
+	// permission for the node that has this ID first.
 	if n := a.view.Catalog.NodeByID(o.Node.ID); n != nil {
 		if err := a.CheckStored(acl.Node, n.Name, want); err != nil || !o.Verb.Writes() {
 			return err

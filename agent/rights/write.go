@@ -182,8 +182,8 @@ func (a *writer) command(cmd any) error {
 	case *shared.Register, *shared.Move, *shared.Deregister, *shared.Maintain, *shared.Report:
 		return a.writeShared(c)
 	case *etcd.Write, *etcd.Batch, *etcd.Grant, *etcd.Revoke, *etcd.Compact, *etcd.SetAlarm, *etcd.KeepAlive, *etcd.TimeToLive:
-		// Skip the dry run. Each of these commands either requires access to some key, or never
-		// enters the log.
+		// Skip the dry run with which [Rights.Write] tests whether a command changes the state.
+		// Each of these commands either requires access to some key, or never enters the log.
 		a.granted = true
 		return a.checkEtcd(a.view.Etcd, c)
 	case *migration.Step, *migration.Import:
@@ -248,7 +248,8 @@ func (a *writer) checkSession(id string) error {
 	return a.CheckStored(acl.Session, s.Node, acl.Write)
 }
 
-// register checks write access to the instance, the checks and, if it changes, the node.
+// register authorizes a catalog registration. It checks write access to the instance and to the
+// checks, and also to the node if the registration changes the node.
 func (a *writer) register(c *health.Register) error {
 	if err := a.setNode(&c.Node, c.SkipNodeUpdate); err != nil {
 		return err
@@ -315,7 +316,8 @@ func (a *writer) checkOwner(node, service string) error {
 	return nil
 }
 
-// deregister checks a removal. Write access to a node covers everything on it.
+// deregister authorizes the removal of a node, an instance or a check. Write access to a node
+// allows removing everything on that node.
 func (a *writer) deregister(c *catalog.Deregister) error {
 	err := a.Check(acl.Node, c.Node, acl.Write)
 	switch {
