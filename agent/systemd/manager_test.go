@@ -49,7 +49,7 @@ func TestMessagesToTheServiceManager(t *testing.T) {
 		name     string
 		watchdog time.Duration
 		start    time.Duration // until the agent runs
-		settled  time.Duration // after that; zero is never
+		settled  time.Duration // time from then until it has joined; zero means never
 		hangs    [2]time.Duration
 		lasts    time.Duration
 		want     []string
@@ -163,7 +163,7 @@ func TestServiceManagerFromTheEnvironment(t *testing.T) {
 			t.Errorf("%+v: got %q, %v", c, message[:n], err)
 		}
 		_ = socket.Close()
-		s.Stopping() // nobody hears it, and that is all
+		s.Stopping() // without a listener, this must do no harm
 	}
 	if s := FromEnvironment(nil); s != nil {
 		t.Error("there is nobody")
