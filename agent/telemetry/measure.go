@@ -155,7 +155,8 @@ func (r *Registry) Update(values map[string]float64) {
 
 // Run polls the metrics of the Go runtime and the agent, and ends each aggregation interval, until
 // ctx is canceled. figures returns the values that other packages track, by metric name: the
-// current value of each gauge, and the running total of each counter.
+// current value of each gauge, and the running total of each counter. Because of this polling,
+// those packages do not have to import telemetry.
 func (r *Registry) Run(ctx context.Context, figures func() map[string]float64) error {
 	for {
 		r.library.EmitRuntimeStats()

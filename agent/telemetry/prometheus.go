@@ -34,6 +34,9 @@ func (r *Registry) Prometheus() ([]byte, bool) {
 // ServiceSeries returns Prometheus text for the named gauge, with one series of value 1 for each of
 // services. The registry does not store these series, because the visible services depend on the
 // caller's ACLs.
+//
+// The JSON and statsd outputs are not built for a particular caller, so they cannot be filtered by
+// token. They report only the number of such services.
 func (r *Registry) ServiceSeries(metric string, services []string) []byte {
 	m, name := metricOf(gauge, metric), r.fullName(metric)
 	if len(services) == 0 || !r.filter.Load().passes(name, r.withHost(gauge, name)) {

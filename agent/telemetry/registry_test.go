@@ -175,7 +175,7 @@ func TestBothFormsShowTheSame(t *testing.T) {
 			inText = append(inText, name)
 		}
 	}
-	inJSON = append(inJSON, "consul_autopilot_healthy") // which is no number, and JSON has none for it
+	inJSON = append(inJSON, "consul_autopilot_healthy") // its value is NaN, which JSON cannot encode
 	slices.Sort(inJSON)
 	slices.Sort(inText)
 	if !slices.Equal(inJSON, inText) {
@@ -208,7 +208,7 @@ func TestTheProcessIsMeasuredUntilTheEnd(t *testing.T) {
 		if got["consul."+hostname+".runtime.alloc_bytes"] == 0 {
 			t.Errorf("memory is not among %v", got)
 		}
-		time.Sleep(3 * interval) // the agent says again that three came, not that three more did
+		time.Sleep(3 * interval) // polling the same total again must not increase the counter
 		if text, _ := r.Prometheus(); !strings.Contains(string(text), "\nconsul_serf_member_join 3\n") {
 			t.Errorf("got %s", text)
 		}

@@ -6,7 +6,8 @@ import (
 	"github.com/muster-sd/muster/agent/fieldtest"
 )
 
-// The name in the Prometheus format is recorded too, because its suffix depends on the metric's type.
+// A released metric must keep its name. The test also records the name in the Prometheus format,
+// because that name's suffix depends on the metric's type.
 func TestReleasedMetrics(t *testing.T) {
 	r := newRegistry(t)
 	var names []string

@@ -93,8 +93,8 @@ func (s *series) ensureHistogram() *histogram {
 }
 
 func (s *series) total() total {
-	// add updates the count last, and this reads it first. The sum therefore includes every counted
-	// value, so a mean computed from the two is never too low.
+	// Read the count before the sum. The method add updates them in the opposite order, so the sum
+	// includes every counted value, and a mean computed from the two is never too low.
 	return total{count: s.count.Load(), sum: s.sum.load()}
 }
 

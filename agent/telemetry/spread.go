@@ -16,7 +16,7 @@ const (
 )
 
 // histogram is the histogram of a timer. It counts the values in each bucket since the agent
-// started.
+// started. The buckets are fixed, so a timer needs the same memory at any request rate.
 type histogram struct {
 	counts [steps]atomic.Uint32
 	// old is a snapshot of counts from at most a minute ago, and older is the snapshot from a

@@ -85,7 +85,7 @@ func TestStatsd(t *testing.T) {
 	}
 	end := push(t, r)
 	eventually(t, "lines came", func() bool { return len(flatLines()) > 0 && len(taggedLines()) > 0 })
-	r.find(counter, "c").add(4) // what came last is sent at the end
+	r.find(counter, "c").add(4) // the last values must be sent at shutdown
 	end()
 	eventually(t, "the last line came", func() bool { return slices.Contains(flatLines(), "consul.c:4|c") })
 
@@ -144,7 +144,7 @@ func TestStatsdServerGoesAway(t *testing.T) {
 	_ = conn.Close()
 	eventually(t, "the end was noticed", func() bool { round(); return log.String() != "" })
 	for range 5 {
-		p.until = time.Time{} // as if its time had come
+		p.until = time.Time{} // skip the delay before the next dial
 		round()
 	}
 	if said := log.String(); strings.Count(said, "\n") != 1 || !strings.Contains(said, "key=telemetry.statsite_address") {

@@ -63,7 +63,7 @@ func metricOf(k kind, name string) *metric {
 var table = slices.Concat(measured, catalogCounts(), protocolMetrics("etcd", "etcd"), protocolMetrics("zookeeper", "ZooKeeper"), zooKeeperMetrics, xdsMetrics, memoryMetrics, auditMetrics, bridgeMetrics, sharedMetrics)
 
 var measured = []metric{
-	// The process.
+	// Metrics of the process and the Go runtime.
 	{"runtime.num_goroutines", gauge, everywhere, "Number of goroutines."},
 	{"runtime.alloc_bytes", gauge, everywhere, "Heap bytes in use."},
 	{"runtime.sys_bytes", gauge, everywhere, "Bytes obtained from the operating system."},
@@ -158,7 +158,7 @@ var measured = []metric{
 	{"acl.blocked.check.deregistration", counter, everywhere, "Check deregistration attempts denied by ACLs."},
 	{"acl.blocked.node.registration", counter, everywhere, "Node registration attempts denied by ACLs."},
 
-	// The cluster.
+	// The state of the cluster, as a server sees it.
 	{"server.isLeader", gauge, servers, "1 on the leader, otherwise 0."},
 	{"autopilot.healthy", gauge, servers, "1 if all servers are healthy, otherwise 0. Reported by the leader only."},
 	{"autopilot.failure_tolerance", gauge, servers, "Servers that can fail without loss of quorum. Reported by the leader only."},
@@ -174,7 +174,7 @@ var measured = []metric{
 	{"leader.reconcileMember", timer, servers, "Time to reconcile one gossip member with the catalog."},
 	{"leader.reapTombstones", timer, servers, "Time for the leader to remove expired KV tombstones."},
 
-	// State size.
+	// The amount of data in the replicated state.
 	{"state.nodes", gauge, servers | here, "Nodes in the catalog."},
 	{"state.services", gauge, servers | here, "Distinct service names in the catalog."},
 	{"state.service_instances", gauge, servers | here, "Service instances in the catalog."},
