@@ -19,7 +19,8 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// authority is a parsed CA.
+// authority is the certificate authority (CA) for auto_encrypt, with its certificate and key
+// parsed.
 type authority struct {
 	root *x509.Certificate
 	key  crypto.PrivateKey

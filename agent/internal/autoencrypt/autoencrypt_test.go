@@ -32,7 +32,8 @@ type fixture struct {
 	installed  atomic.Pointer[x509.Certificate]
 	distrusted chan struct{}
 	dials      atomic.Int64
-	// down fails dials, and unreadable fails queries of the root.
+	// While down is set, connections to the issuer fail. While unreadable is set, queries for the
+	// root certificate fail.
 	down, unreadable atomic.Bool
 }
 

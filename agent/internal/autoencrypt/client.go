@@ -53,8 +53,9 @@ type Client struct {
 	renewAt time.Time // wall-clock time; zero means now
 }
 
-// NewClient installs the stored certificate, if there is one. It does so even if that has
-// expired, so that an agent can always restart while the servers are down.
+// NewClient returns a Client, and installs the certificate from the file cfg.Path if there is one.
+// It installs even an expired certificate, so that an agent can always restart while the servers
+// are down.
 func NewClient(cfg ClientConfig) *Client {
 	c := &Client{cfg: cfg, ready: make(chan struct{}), joined: make(chan struct{}, 1)}
 	if cfg.Path == "" {
@@ -119,7 +120,8 @@ func (c *Client) Run(ctx context.Context) error {
 		if !time.Now().Before(c.renewAt) {
 			c.renew(ctx)
 		}
-		// A server that keeps rejecting the CA must not cause a tight loop.
+		// Pause before the next check. Otherwise, a server that keeps rejecting the certificate's
+		// CA would make the agent request certificates in a tight loop.
 		backoff.Sleep(ctx, firstRetry)
 		distrusted := pause(ctx, checkInterval, c.cfg.Certs.Distrusted())
 		if ctx.Err() == nil && c.caChanged(ctx, distrusted) {
@@ -129,12 +131,13 @@ func (c *Client) Run(ctx context.Context) error {
 	return nil
 }
 
-// caChanged reports whether the servers' CA differs from the one that signed the agent's
+// caChanged reports whether the servers' CA differs from the CA that signed the agent's
 // certificate. That happens when the cluster is rebuilt, or restored from another cluster's
 // snapshot.
 //
-// With verify_incoming, such servers reject the query for their CA too. If the query fails, the
-// result is therefore distrusted, which says whether a server's handshake omitted the agent's CA.
+// caChanged reads the servers' CA with a query. With verify_incoming, servers that have another CA
+// reject that query too. If the query fails, caChanged therefore returns its argument distrusted,
+// which is true if a server's TLS handshake did not list the agent's CA among the accepted CAs.
 func (c *Client) caChanged(ctx context.Context, distrusted bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, firstRetry)
 	defer cancel()
@@ -146,7 +149,9 @@ func (c *Client) caChanged(ctx context.Context, distrusted bool) bool {
 	return err == nil && c.leaf.Load().CheckSignatureFrom(root) != nil
 }
 
-// renew requests a certificate until it gets one or ctx is done.
+// renew requests a certificate until it gets one or ctx is done. A renewal is the same request as
+// the first one, and does not use the old certificate, so an agent whose certificate has expired
+// can still renew it.
 func (c *Client) renew(ctx context.Context) {
 	for wait := firstRetry; ctx.Err() == nil; {
 		next := time.Now().Add(wait - rand.N(wait/10))
@@ -192,7 +197,8 @@ func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 }
 
 // Gate wraps l so that every accepted connection is closed at once, until the agent has a
-// certificate.
+// certificate. The agent still binds its ports at startup, so that a port conflict makes the start
+// fail.
 func (c *Client) Gate(l net.Listener) net.Listener { return gate{l, c} }
 
 type gate struct {

@@ -20,7 +20,8 @@ import (
 
 var errNoServer = errors.New("no server is known or alive; check retry_join")
 
-// fetch generates a key, and asks the servers in random order until one signs it.
+// fetch generates a new ECDSA P-256 key, and asks the servers in random order until one of them
+// issues a certificate for the key.
 func (c *Client) fetch(ctx context.Context) (*tls.Certificate, error) {
 	servers := c.cfg.Servers()
 	if len(servers) == 0 {

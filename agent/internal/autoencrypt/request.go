@@ -42,7 +42,8 @@ func receive[M request | response](r io.Reader) (message M, err error) {
 }
 
 // check returns an error if a name is malformed, or if it could match server.DATACENTER.DOMAIN, the
-// name that identifies servers.
+// name that identifies servers. The second rule protects TLS clients other than Muster, which could
+// take a client agent with such a name for a server.
 func (n *Names) check(domain string) error {
 	if n.Node == "" || len(n.Node) > maxName {
 		return fmt.Errorf("the node name has %d bytes; it must have 1 to %d", len(n.Node), maxName)
