@@ -24,6 +24,10 @@ type paths map[string]gossip.PathFault
 
 // testPaths concurrently probes the gossip ports of the members, within linkTimeout. It probes only
 // the first maxSuspects members.
+//
+// A probe pings the member over both UDP and TCP, without joining its gossip pool. The outcome of
+// the TCP ping tells four causes of failure apart: a firewall, a frozen agent, a different
+// encryption key, and a different agent at the same address.
 func testPaths(ctx context.Context, pool *gossip.Pool, members []gossip.Member) paths {
 	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
 	defer cancel()
@@ -74,8 +78,9 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		gone := !probed || slices.Contains([]gossip.PathFault{gossip.PathClosed, gossip.PathSilent, gossip.PathRejected, gossip.PathOtherCluster}, path)
 		switch {
 		case m.Status == gossip.Left && path == gossip.PathRejected && age < leftWindow:
-			// Report this member. After leftWindow, the rejection could instead mean that another
-			// agent has taken over the address.
+			// The member has left recently, and the agent at its address rejects the probe, so
+			// report it. After leftWindow, the rejection could instead mean that another agent has
+			// taken over the address.
 		case m.Status == gossip.Left && gone && !(m.IsServer() && short):
 			if probed && age < leftWindow {
 				f.note(checkMember, `Node %s %s: %s. Unless that is intended, run "sudo muster doctor" there.`, m.Name, state, c.text)

@@ -29,7 +29,9 @@ func (u backupUnit) variable(name string) string {
 }
 
 // backupOverrides returns the concatenated contents of the override and drop-in files of
-// muster-backup.service, in the order in which systemd applies them.
+// muster-backup.service, in the order in which systemd applies them. The agent reads these files
+// because it cannot always ask systemd: its user can do so only through D-Bus, which a host may
+// lack.
 func (h hostFiles) backupOverrides() string {
 	const unit = "/systemd/system/muster-backup.service"
 	byName := map[string]string{"": string(h) + "/etc" + unit}

@@ -103,7 +103,8 @@ func member(name, role, v string) gossip.Member {
 }
 
 func TestClocksAreComparedWithMostServers(t *testing.T) {
-	// The examiner a is a minute ahead. The report of d took three seconds to arrive.
+	// The clock of the examining server, a, is a minute ahead of the others. The report of agent d
+	// took three seconds to arrive.
 	offsets := map[string][2]time.Duration{"a": {0, 0}, "b": {-60, -60}, "c": {-60, -60}, "d": {-63, -60}, "e": {-70, -69}}
 	members := []gossip.Member{member("d", "", "0.4.0"), member("e", "", "0.4.0")}
 	for _, name := range []string{"a", "b", "c"} {

@@ -49,7 +49,7 @@ func (f *findings) remedyFor(node string, fault Fault) (fix, command string) {
 }
 
 // explainQueries asks this agent's DNS server why each failed DNS query in faults failed, and
-// updates the faults in place with the explanation.
+// updates the faults in place with the explanation. It uses the same code as "muster dns".
 func (p *Prober) explainQueries(ctx context.Context, faults []Fault) {
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()

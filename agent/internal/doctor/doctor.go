@@ -82,6 +82,9 @@ func (d *Doctor) serve(ctx context.Context, o mvcc.ReadOptions, e examination) (
 	f := d.newFindings(e)
 	// Never use the stale mode. A stale read abandons a slow server before that server's probes
 	// have timed out.
+	//
+	// The client agent still sends the request to a second server if the first is slow or restarts,
+	// even if the first is merely waiting for one slow probe.
 	o.Mode = mvcc.Default
 	if mvcc.IsRemote(o.Datacenter, d.Datacenter) {
 		return d.call(ctx, o, e)
@@ -283,7 +286,8 @@ func (d *Doctor) checkOwn(ctx context.Context, f *findings) {
 
 // unauthenticated returns the diagnosis for a caller whose token cannot be resolved, as happens
 // without a leader. The caller's permissions are unknown, so the diagnosis describes causes only in
-// general terms, and contains no host names or data.
+// general terms, and contains no host names or data. Concurrent callers share one round of probes,
+// so they cannot multiply the agent's work.
 func (d *Doctor) unauthenticated(ctx context.Context, f *findings, err error) api.Diagnosis {
 	f.add(api.Finding{Kind: kindNoLeader.code,
 		Summary: fmt.Sprintf("This agent has no leader that could validate the token: %v.", err),

@@ -78,7 +78,8 @@ type findings struct {
 	began      time.Time
 	tolerance  *int
 	leaderless bool
-	// servers waits for the check of the servers, which sets leaderless.
+	// servers is done when the check of the servers has finished. That check sets the field
+	// leaderless.
 	servers sync.WaitGroup
 
 	mu             sync.Mutex
@@ -231,7 +232,9 @@ func (f *findings) diagnosis() api.Diagnosis {
 }
 
 // dropOmittedKinds removes the findings whose kinds the caller asked to omit. It returns the number
-// of removed findings for each of those kinds.
+// of removed findings for each of those kinds. It runs before the findings are grouped and
+// truncated. The effects of an omitted cause therefore appear as findings of their own, and omitted
+// findings use up no room in the list.
 func (f *findings) dropOmittedKinds() map[string]int {
 	if len(f.omittedKinds) == 0 {
 		return nil

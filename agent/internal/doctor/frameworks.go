@@ -59,7 +59,8 @@ func refusedFaults(refused []api.RefusedRegistration, registered []*catalog.Serv
 }
 
 // unfilteredCallers remembers, for each service, the latest client that queried it with
-// passing=false and therefore also got failing instances. The zero value is ready to use.
+// passing=false and therefore also got failing instances. The zero value is ready to use. Such a
+// client may filter those instances itself, so the resulting warning is marked as deliberate.
 type unfilteredCallers struct {
 	mu        sync.Mutex
 	byService map[serviceKey]unfilteredCaller

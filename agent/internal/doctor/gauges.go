@@ -20,6 +20,9 @@ func (d *Doctor) AddGauges(out map[string]float64) {
 // ServiceGauges returns the gauges about unhealthy services. counts has the numbers of unavailable
 // and of vanished services, by metric name. names lists the affected services for each metric that
 // has a service label. Both are nil on a client agent. ServiceGauges applies no ACLs.
+//
+// These gauges do not depend on an examination, because they count the services in the catalog and
+// the removed services directly.
 func (d *Doctor) ServiceGauges() (counts map[string]float64, names map[string][]string) {
 	s := d.Surveyor
 	if !s.Server {

@@ -25,7 +25,8 @@ const (
 
 // Incidents remembers recent problems that a probe cannot reproduce later, such as logged warnings
 // and failed client requests. It keeps the latest incidents of each kind, and the latest rejected
-// join attempt from each address. The zero value is ready to use.
+// join attempt from each address. The zero value is ready to use. The doctor quotes any warning
+// that is logged repeatedly, even if it has no specific diagnosis for that warning.
 type Incidents struct {
 	mu       sync.Mutex
 	latest   map[string][]occurrence // by kind, with the newest last

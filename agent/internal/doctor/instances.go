@@ -144,7 +144,8 @@ func (in instance) listenerFaults(n hostNetwork) []Fault {
 		case c.Definition.Interval*time.Duration(max(c.Definition.FailuresBeforeCritical, 1)) >= slowCheck:
 			reason = fmt.Sprintf("its check has interval = %v and failures_before_critical = %d", c.Definition.Interval, c.Definition.FailuresBeforeCritical)
 		case len(n.bound[port]) == 0 || !t.addr.IsLoopback():
-			// Either NAT serves the port, or the check will soon fail by itself.
+			// Report nothing. Either NAT forwards the port although no socket listens on it, or the
+			// check will soon fail and so reveal the fault.
 			return nil
 		}
 	}

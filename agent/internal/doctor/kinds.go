@@ -63,7 +63,7 @@ const (
 var kinds = map[string]*kind{}
 
 // retiredKinds lists the kind codes that only earlier releases report. "muster doctor -skip" still
-// accepts them.
+// accepts them. Add a code here when its kind is removed, or existing scripts would fail.
 var retiredKinds = []string{"selection-empty", "service-flaps"}
 
 func declare(k kind) *kind {

@@ -64,8 +64,9 @@ const (
 	newClusterWindow = time.Hour
 	// leftWindow is how long the doctor mentions a stopped agent after it has left the cluster.
 	leftWindow = time.Hour
-	// failureDelay decides whether a failed member had joined after its last rejected attempt. If
-	// it failed more than failureDelay after that rejection, it must have joined in between.
+	// failureDelay helps to decide whether a failed member had joined the cluster after its last
+	// rejected attempt to join. If the member failed more than failureDelay after that rejection,
+	// it must have joined in between.
 	failureDelay = 35 * time.Second
 	// A node that fails minFlaps times within flapWindow is reported even while it is alive.
 	minFlaps   = 3
@@ -228,6 +229,8 @@ const (
 	// After a service has lost its last instance, lookups within lookupGrace do not show that
 	// clients still need the service. For open watches, that grace period is watchGrace. Clients
 	// that watch the whole catalog need this time to stop looking up a batch job that has finished.
+	// During a real outage, the service does not count as unavailable within the grace period. The
+	// alert rule for the gauge of unavailable services keeps firing across that gap.
 	lookupGrace = 10 * time.Second
 	watchGrace  = time.Minute
 )

@@ -54,6 +54,9 @@ type missAges map[serviceKey]time.Duration
 // misses remembers the services for which a client's lookup may have found no instance. The doctor
 // uses them to tell whether clients still need a service that has lost its last instance. The zero
 // value is ready to use.
+//
+// The doctor does not notice a lookup that finds nothing because of a filter, for example on
+// metadata. To do so, it would have to evaluate each filter again for each token.
 type misses struct {
 	mu     sync.Mutex
 	latest map[serviceKey]time.Time
@@ -207,6 +210,10 @@ func (r missRecorder) Streaming(l consumer.Lookup, has func() consumer.Version, 
 
 // sendMisses sends a client agent's recent empty lookups, and its dns_config.only_passing setting,
 // to its current server. The server needs both for its gauges. sendMisses does nothing on a server.
+//
+// If the servers instead asked all agents after a service had lost its last instance, every
+// finished batch job would cause work on every agent. An agent with only_passing sends the message
+// even if it has no empty lookups.
 func (s *Surveyor) sendMisses(ctx context.Context) {
 	r := Report{Missed: s.misses.recent(), OnlyPassing: s.Prober.Running().DNS.OnlyPassing}
 	if s.Server || (len(r.Missed) == 0 && !r.OnlyPassing) {

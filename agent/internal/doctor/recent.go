@@ -24,9 +24,13 @@ func diagnosisAge(v *state.View) time.Duration {
 	return min(minDiagnosisAge+time.Duration(v.Catalog.CountNodes()+v.Catalog.CountInstances())*diagnosisAgePerRow, maxDiagnosisAge)
 }
 
-// alarm identifies a problem that a survey has found, so that consecutive surveys can be compared.
-// kind is set for a fault on the node. to is set for a broken link from the node, and equals node
-// for other problems in its report. If both are empty, the node sent no report.
+// alarm identifies a problem that a survey has found on a node, so that consecutive surveys can be
+// compared. There are four forms:
+//
+//   - For a fault on the node, kind is the fault's kind.
+//   - For a broken link, to names the member at the other end.
+//   - For any other problem in the node's report, to equals node.
+//   - If the node sent no report, both kind and to are empty.
 type alarm struct{ node, kind, to string }
 
 // alarms returns the set of problems that the survey has found. The caller must hold Surveyor.mu.
@@ -53,7 +57,8 @@ func (c *collection) alarms() map[alarm]bool {
 
 // isOutdated reports whether a finished survey should be repeated early. That is the case if it
 // found a new problem, if a member's status has changed since it began, or if a service lost its
-// last instance too recently to tell whether clients still need it.
+// last instance too recently to tell whether clients still need it. A new problem may have been
+// temporary, for example because an agent was restarting just then.
 func (c *collection) isOutdated(members []gossip.Member, removals []overview.Removal) bool {
 	_, early := c.callersOf(removals)
 	return c.tentative || len(early) > 0 ||
@@ -94,8 +99,8 @@ func (s *Surveyor) recent() *collection {
 		select {
 		case s.requests() <- s.latest:
 		default:
-			// The queue is full only if the agent is stopping. The survey never runs, and all
-			// members count as not examined.
+			// The queue of surveys to start is full only if the agent is stopping. This survey then
+			// never runs, and all members count as not examined.
 		}
 	}
 	return s.latest
@@ -156,6 +161,9 @@ type sharedDiagnosis struct {
 
 // examineRecent returns a diagnosis of the cached survey, and reuses a cached diagnosis if one
 // exists for the same permissions. The caller must have authorized the request.
+//
+// The cached survey is not filtered by ACLs. The diagnosis combines it with the current catalog and
+// the current state of the servers.
 func (d *Doctor) examineRecent(ctx context.Context, f *findings, token string) api.Diagnosis {
 	members, view := d.Surveyor.Members.Members(), d.Inspector.Machine.View()
 	d.Surveyor.dropOutdated(members, view)

@@ -28,6 +28,10 @@ func removalsIn(v *state.View) []overview.Removal {
 // instance, which Raft snapshots do not contain. It loads the list from the data directory, and
 // then saves it periodically until ctx is done. The list is used only for diagnosis, so a failed
 // save is just logged and retried.
+//
+// The list is separate from the history of recent writes, because a busy cluster evicts records
+// from that history within minutes. It is saved in the file removed-services, every 30 seconds and
+// when the server stops.
 func (d *Doctor) KeepRemovals(ctx context.Context) error {
 	dir, machine := d.Surveyor.Prober.Dir, d.Inspector.Machine
 	saved := dir.Removals()
@@ -158,7 +162,8 @@ const (
 )
 
 // acknowledgeFix returns a sentence that tells the operator how to declare that a service, or one
-// of its tags, is meant to have no instance.
+// of its tags, is meant to have no instance. Without that declaration, a service that was scaled to
+// zero causes a false alarm for as long as a load balancer keeps resolving it.
 func acknowledgeFix(service, tag string) string {
 	action, selector := "remove its other traffic rules, and set this one", "-all" // other rules take precedence over -all
 	if tag != "" {

@@ -19,14 +19,16 @@ import (
 )
 
 // hostNetwork describes the host's listening sockets and IP addresses. The data comes from the
-// kernel, so collecting it opens no connection to any service.
+// kernel's socket tables. The doctor does not connect to the ports instead, because a connection
+// could disturb a service.
 type hostNetwork struct {
 	// bound maps each port to the addresses on which a TCP listener or UDP socket is bound. It is
 	// nil if the socket tables could not be read.
 	bound map[int][]netip.Addr
 	own   []netip.Addr
 	// forwards is set unless IP forwarding is known to be off. With forwarding, NAT can send a
-	// port's traffic to a container although no socket listens on that port.
+	// port's traffic to a container although no socket listens on that port. The doctor then
+	// reports a port without a listener only as a note.
 	forwards bool
 }
 

@@ -271,8 +271,9 @@ func (s *Surveyor) deliver(ctx context.Context, body []byte, fromClient bool) er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.open[r.Survey.Nonce]; c != nil && c.missing[r.Report.Node] {
-		// The agent read its clock between the start of the survey and now. Those two times bound
-		// the offset of its clock.
+		// The agent read its clock at some moment between the start of the survey and now. Those
+		// two times bound the offset of its clock, so a slow network is not mistaken for clock
+		// skew.
 		c.reports[r.Report.Node] = received{r.Report, r.Report.Now.Sub(s.Now()), r.Report.Now.Sub(c.began)}
 		c.links[r.Report.Node] = r.Report.Links
 		if delete(c.missing, r.Report.Node); len(c.missing) == 0 {
@@ -312,6 +313,9 @@ func (s *Surveyor) collect(ctx context.Context) results {
 // runSurvey runs the survey c until all live members have reported, or until probeTimeout.
 // Meanwhile it sends gossip probes to the members that have failed, have left or are late. It
 // closes c.done at the end.
+//
+// It does not wait for agents whose release is too old to send a report. Those agents lack the
+// gossip tag with Muster's version.
 func (s *Surveyor) runSurvey(ctx context.Context, c *collection) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -17,7 +17,9 @@ import (
 
 // tagRecorder wraps a [consumer.Recorder], and also records the tags that lookups select. It
 // records them even if the result is not empty. Health and filters are applied after the result is
-// recorded, so the client may still get no instance.
+// recorded, so the client may still get no instance. Recording successful lookups causes no false
+// findings, because the doctor reports a tag only if it also has no available instance. AAAA
+// queries and lookups with an invalid token are ignored.
 type tagRecorder struct {
 	consumer.Recorder
 	lookups *misses

@@ -20,7 +20,7 @@ type TokenFaults struct {
 	// AgentInvalid is set if the servers do not know the agent token, and DNSInvalid if they do not
 	// know the DNS token.
 	AgentInvalid, DNSInvalid bool `json:",omitempty"`
-	// DNSBlind is set if the DNS token can read no instance.
+	// DNSBlind is set if the DNS token lacks the permissions to read any instance.
 	DNSBlind bool `json:",omitempty"`
 	// Untested is set if a token could not be resolved in time. TooMany is set only by agents
 	// before 0.9, if they have more than the 64 tokens that they test.
@@ -31,7 +31,8 @@ type TokenFaults struct {
 // the token cannot be resolved in time, caller is nil and invalid is false.
 func resolve(ctx context.Context, a *access.Access, token string) (caller *acl.Asker, invalid bool) {
 	caller, err := a.Asker(ctx, token)
-	// A denial counts even if the leader has not confirmed it.
+	// A denial marks the token as invalid even if the leader has not confirmed it. The exception is
+	// a denial that only means that no server could be reached.
 	return caller, errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) && !access.IsUnreachable(err)
 }
 
