@@ -32,7 +32,7 @@ import (
 const (
 	instances    = 10 // per small service
 	largeService = "large"
-	// agentToken may write all nodes and services.
+	// These are the secrets of the cluster's tokens. agentToken may write all nodes and services.
 	managementToken = "11111111-2222-4333-8444-000000000000"
 	agentToken      = "11111111-2222-4333-8444-000000000001"
 )
@@ -68,15 +68,18 @@ type client struct {
 	store    *forward.Store
 	registry *local.Registry
 
-	// offline is locked while the keepalive RPC is down, and holds back new reads. Their retries would
-	// send nothing, but those of thousands of agents would use up the CPU time of the one host.
+	// offline is locked while the keepalive RPC is down, so that the agent starts no new reads.
+	// Their retries would send nothing, but with thousands of agents they would use up the host's
+	// CPU time.
 	offline   sync.RWMutex
 	connected atomic.Bool
-	// followed has the subscription's queries. Thousands of agents on one host cannot keep the results, so
-	// each keeps only the checksums, and in seen the last round that a result contained.
+	// followed holds the queries of the agent's subscription. Thousands of agents on one host
+	// cannot keep the results in memory. Each agent therefore keeps only their checksums, and
+	// records in seen the last round of changes that each result contained.
 	followed []subscription.Query
 	seen     []atomic.Int64
-	// connections counts those that a server admitted, and received the bytes of the subscription.
+	// connections counts the agent's connections that a server has admitted. received counts the
+	// bytes that the agent's subscription has received.
 	connections, received atomic.Int64
 	consumers             simulatedConsumers
 	unsynced              syncTag

@@ -32,7 +32,8 @@ func BenchmarkFleet(b *testing.B) {
 	resumed := time.Now()
 	signal(clients, syscall.SIGCONT)
 	await(b, check)
-	// False suspicions become failures only after their timeout, so the catalog must stay exact.
+	// Wait until the catalog has been correct for 20 seconds without a break. Gossip may wrongly
+	// suspect an agent, and declares it failed only after a timeout.
 	exact := time.Now()
 	for ; time.Since(exact) < 20*time.Second && time.Since(resumed) < *timeout; time.Sleep(250 * time.Millisecond) {
 		if check() != nil {

@@ -30,7 +30,8 @@ func BenchmarkOutage(b *testing.B) {
 	}
 	awaitCritical := func(n int) {
 		await(b, func() error { return c.call("Synced", 0) })
-		// A simulated agent cannot refute a suspicion, so a few nodes fail too.
+		// Count only the checks with the ID "app". A few nodes fail too, because a simulated agent
+		// cannot refute gossip's suspicion that it has failed.
 		await(b, func() error { return lists(c.servers[0], "/v1/health/state/critical?filter=CheckID%3D%3Dapp", n) })
 	}
 	signal := func(s syscall.Signal) {
@@ -105,7 +106,8 @@ func (w *Worker) SetStatus(status health.Status, _ *int) error {
 	return nil
 }
 
-// DelayWrites makes every registration take longer, as the servers' disks can.
+// DelayWrites delays every catalog registration of the simulated agents, to imitate slow disks on
+// the servers.
 func (w *Worker) DelayWrites(delay time.Duration, _ *int) error {
 	for _, c := range w.clients {
 		c.writeDelay.Store(int64(delay))

@@ -25,7 +25,8 @@ const (
 	largeChanges   = 10
 )
 
-// cluster is three real servers, the leader first, and simulated agents.
+// cluster holds three real servers, of which the first is the leader, and the worker processes that
+// simulate the client agents.
 type cluster struct {
 	b       *testing.B
 	servers []*proctest.Agent
@@ -33,7 +34,7 @@ type cluster struct {
 	workers []*rpc.Client
 	rounds  Rounds
 	term    int
-	surveys sync.Map // those that the agents have heard
+	surveys sync.Map // the surveys that were already passed to the agents
 
 	exchanges exchangeResponder
 }
@@ -140,7 +141,8 @@ func (c *cluster) startAgents() {
 	})
 }
 
-// phase reports the duration of run, the CPU time of all servers and the memory of the largest.
+// phase calls run, and reports as benchmark metrics how long it took, the CPU time of all servers,
+// and the memory of the largest server.
 func (c *cluster) phase(name string, run func()) (time.Duration, Traffic) {
 	earlier := c.traffic()
 	before, _ := usage(c.b, c.servers...)
@@ -210,7 +212,8 @@ func (c *cluster) elections() int {
 	return c.term - before
 }
 
-// call calls a method of all workers at once.
+// call calls the named RPC method of all worker processes concurrently, and returns their errors
+// joined.
 func (c *cluster) call(method string, arg any) error {
 	errs := make([]error, len(c.workers))
 	var group sync.WaitGroup

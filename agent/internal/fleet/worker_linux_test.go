@@ -66,7 +66,7 @@ func (w *Worker) SetServers(servers []gossip.Member, _ *int) error {
 	return nil
 }
 
-// Start starts agents.
+// Start starts the simulated agents with the given numbers.
 func (w *Worker) Start(numbers []int, _ *int) error {
 	for _, number := range numbers {
 		c, err := newClient(number, &w.servers)
@@ -79,7 +79,7 @@ func (w *Worker) Start(numbers []int, _ *int) error {
 	return nil
 }
 
-// Change is new output of a check at some agents.
+// Change tells the listed agents to set a new output for one of their checks.
 type Change struct {
 	Agents []int
 	Check  string
@@ -117,7 +117,8 @@ func (w *Worker) Reconnect(int, *int) error {
 // service.
 type Rounds struct{ Small, Large int64 }
 
-// Current returns an error unless every agent is connected and has seen the rounds.
+// Current returns an error unless every agent is connected, and has received the changes of the
+// given rounds.
 func (w *Worker) Current(rounds Rounds, _ *int) error {
 	var disconnected, behind int
 	for _, c := range w.clients {
