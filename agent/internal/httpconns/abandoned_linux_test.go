@@ -20,7 +20,8 @@ func TestWriteThatWasAbandonedInTheBacklog(t *testing.T) {
 		CloseWrite() error
 	}
 	free := func(netip.Addr) (func(), error) { return func() {}, nil }
-	// The pauses set the kernel's timestamps. Longer ones have the same results.
+	// The kernel records when a client sends its request and when it closes, so the clients must
+	// really pause. Longer pauses would give the same results.
 	givesUp := func(c socket) { time.Sleep(2 * halfCloseWindow); c.Close() }
 	for name, c := range map[string]struct {
 		network, method string

@@ -22,11 +22,11 @@ func TestDrainerFinishesAcceptedRequests(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		used       bool          // the connection has had a response
-		age        time.Duration // from then, or from its start, until the stop
-		sends      time.Duration // after the stop
-		takes      time.Duration // in the handler
+		age        time.Duration // time from the last response, or the connect, until the stop
+		sends      time.Duration // time from the stop until the client sends its request
+		takes      time.Duration // time that the handler takes
 		answered   bool
-		stopsAfter time.Duration // at most
+		stopsAfter time.Duration // the longest time that the stop may take
 	}{
 		{name: "a late first request", sends: firstRequestGrace / 2, answered: true, stopsAfter: firstRequestGrace/2 + 2*drainPoll},
 		{name: "a busy client", used: true, sends: nextRequestGrace / 2, answered: true, stopsAfter: nextRequestGrace},

@@ -18,7 +18,7 @@ func TestLargeHeadersAreCharged(t *testing.T) {
 	for _, c := range []struct {
 		request      string
 		header, body int
-		charged      int64 // afterwards
+		charged      int64 // the memory that is still charged afterwards
 		served       bool
 	}{
 		{"GET /", freeHeaderBytes / 2, 0, 1, true},

@@ -57,8 +57,8 @@ type conn struct {
 	net.Conn
 	pool   *Pool
 	client netip.Addr
-	// name and group both identify the pair of client address and listener to which the limit per
-	// client applies.
+	// name and group both identify the connection's client address together with its listener. The
+	// limit of connections per client applies to each such pair.
 	name  string
 	group fair.Caller
 	// awaitsHeader is true between requests. headerRoom is the number of header bytes that may then

@@ -1,7 +1,10 @@
 // Package httpconns shares the HTTP connection limits of an agent among its clients. A connection
-// within the limits is said to have a slot. A connection above a limit is not refused at once, but
-// kept in a small set called the reserve, until its request shows whether to serve it. See
-// agent/fair/DESIGN.md.
+// within the limits is said to have a slot.
+//
+// When a listener accepts a connection, it cannot know whether the connection will carry a health
+// report or another leaked blocking query. A connection above a limit is therefore not refused at
+// once, but kept in a small set called the reserve, until its request shows whether to serve it.
+// See agent/fair/DESIGN.md.
 package httpconns
 
 import (
@@ -90,6 +93,9 @@ func (p *Pool) enter(ctx context.Context, c *conn) bool {
 
 // tryEnter adds c to the pool and returns zero. If c exceeds a limit and the reserve is full, it
 // instead returns how long to wait before the next try.
+//
+// If no connection leaves a full reserve, tryEnter picks the caller with the most connections
+// there, and closes that caller's oldest connection once it has waited for reserveGrace.
 func (p *Pool) tryEnter(c *conn) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -129,7 +135,9 @@ func (p *Pool) takeFreeSlot(c *conn) (full fair.Caller, err error) {
 
 // takeSlot makes sure that c has a slot, which is a place within the connection limits, or returns
 // an error. It tries a free slot first, and then takes the slot of an idle connection. If displace
-// is true, it finally takes a slot from a caller that has more connections than c's caller.
+// is true, it finally takes a slot from a caller that has more connections than c's caller. The
+// displaced connection moves to the reserve. A blocking query or stream on it is ended, and any
+// other request on it continues.
 func (p *Pool) takeSlot(c *conn, displace bool) error {
 	if c.release != nil || c.closed {
 		return nil
@@ -165,7 +173,9 @@ func (p *Pool) takeSlot(c *conn, displace bool) error {
 // chosen from that group.
 //
 // Among a caller's connections, the newest is chosen. If a client leaks connections, the leaked
-// ones are newer than those that it really uses. Connections that watch a lock are chosen last.
+// ones are newer than those that it really uses. Connections that watch a lock are chosen last. If
+// no other caller has more connections and c watches a lock, c displaces the newest connection of
+// its own caller that watches no lock.
 func (p *Pool) displacedBy(c *conn, full fair.Caller) *conn {
 	if heavier := p.slots.Displaced(full, c.caller); heavier != nil {
 		return cmp.Or(p.ordinary.Newest(heavier.caller), p.slots.Newest(heavier.caller))

@@ -66,7 +66,8 @@ type proxied struct{ net.Conn }
 
 func (proxied) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} }
 
-// withEachLimit runs a test with each of the limits that can bound the slots.
+// withEachLimit runs a test once for each limit on the number of connections: the limit per
+// address, the limit of open files, and the memory limit.
 func withEachLimit(t *testing.T, test func(*testing.T, *rig)) {
 	for name, c := range map[string]struct{ perClient, files, memory int }{
 		"address": {slots, 0, 999}, "files": {0, 2 * slots, 999}, "memory": {0, 0, slots},
@@ -221,7 +222,7 @@ func TestHeldReportsDisplaceWatches(t *testing.T) {
 func TestLeakEndsNoLock(t *testing.T) {
 	for _, c := range []struct {
 		queries string
-		leaked  int // by another token
+		leaked  int // number of connections that another token leaks
 		want    string
 	}{
 		{"LwwwwwwwwwwwwwwL", 3, "Lwwwwwwwwwww---L"},

@@ -48,8 +48,9 @@ type handler struct {
 	valid    func(ctx context.Context, token string) bool
 }
 
-// ServeHTTP passes a request to the next handler if the connection limits allow that. Requests on a
-// Unix socket and requests of kind [fair.Vital] are served even above the limits.
+// ServeHTTP passes a request to the next handler if the connection limits allow that, and otherwise
+// responds with status 429. Requests on a Unix socket and requests of kind [fair.Vital] are served
+// even above the limits.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 1 {
 		if isAbandoned(r) {
@@ -83,6 +84,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // admit attributes c to the sender of its request, and tries to give c a slot. It returns an error
 // if c has to stay in the reserve.
+//
+// If no slot is free or idle, c displaces a connection of a caller that has more connections,
+// unless the request's token is invalid. A request of kind [fair.Vital] is served even without a
+// slot, so it displaces a connection only if the reserve is more than half full.
 func (h *handler) admit(ctx context.Context, c *conn, k fair.Kind, token string) error {
 	if h.valid == nil {
 		token = ""

@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/agent/listen"
 )
 
-// Silent connections delay no handshake, and the limit applies below TLS and HTTP/2.
+// Connections that send nothing must not delay the TLS handshakes of other clients. The connection
+// limit must also apply to clients that use TLS and HTTP/2.
 func TestHTTPS(t *testing.T) {
 	const silentConns = 300
 	own := certstest.NewAuthority(t, "ca").Issue(t, "server")
