@@ -80,7 +80,7 @@ func TestClient(t *testing.T) {
 			if c.err != nil {
 				from.err = c.err
 			}
-			again := &servers{err: lost} // who is denied is looked for once more
+			again := &servers{err: lost} // a denied token is looked up a second time
 			a := Client("n1", func() string { return "recovery" }, again, from, c.down, time.Now)
 			asker, err := a.Asker(t.Context(), c.token)
 			got := refused

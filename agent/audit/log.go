@@ -52,7 +52,7 @@ type Log struct {
 	// lost counts all lost lines. reported counts the lost lines for which a notice has been
 	// written to the file.
 	lost, reported uint64
-	// cause is the reason for the last loss.
+	// cause is the error that most recently made the log lose lines.
 	cause error
 }
 

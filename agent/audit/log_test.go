@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// disk is a file whose writes fail while full is set, and wait while hung is open.
+// disk is a fake file. Its writes fail while full is set, and block until the channel hung is
+// closed.
 type disk struct {
 	hung chan struct{}
 	mu   sync.Mutex

@@ -1,4 +1,4 @@
-// Package backoff provides the delays between attempts.
+// Package backoff computes exponentially growing delays between retries, and waits for them.
 package backoff
 
 import (
@@ -21,7 +21,7 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 // Next returns the delay that follows previous: twice as long, up to limit.
 func Next(previous, limit time.Duration) time.Duration { return min(2*previous, limit) }
 
-// After returns first doubled n times, but at most limit.
+// After returns the delay after n failures: the delay first, doubled n times, but at most limit.
 func After(n int, first, limit time.Duration) time.Duration {
 	delay := min(first, limit)
 	for ; n > 0 && delay < limit; n-- {

@@ -39,7 +39,7 @@ func TestReplaceLeavesLinks(t *testing.T) {
 		name string
 		have map[string]string
 		path string
-		at   string // where the new content stands afterwards; empty if it is refused
+		at   string // the file that gets the new content; empty if Replace must fail
 	}{
 		{"nothing there", nil, "a", "a"},
 		{"a file", map[string]string{"a": "old"}, "a", "a"},

@@ -45,7 +45,7 @@ func TestAsk(t *testing.T) {
 		name   string
 		q      login.Question
 		age    time.Duration
-		passes time.Duration // before it is asked
+		passes time.Duration // time that passes before the request
 		asked  int           // how many requests arrive
 		want   string        // contained in the answer or the error
 	}{

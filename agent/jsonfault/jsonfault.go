@@ -70,10 +70,11 @@ func Explain(err error, text []byte) error {
 	return out
 }
 
-// maxDepth is the number of nested arrays and maps that are searched.
+// maxDepth is the maximum number of nested arrays and maps that [search.find] descends into.
 const maxDepth = 8
 
-// search matches a value by its JSON type and, for a number, by its text.
+// search describes the JSON value that caused a type error: its JSON type and, for a number, its
+// text.
 type search struct{ kind, number string }
 
 // find searches v for the offending value, and returns its full JSON path. names is the field path

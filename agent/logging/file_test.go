@@ -121,7 +121,8 @@ func TestALogFileThatCannotBeRotated(t *testing.T) {
 			}
 		}
 		write("1", false)
-		// Its folder is gone, but what is written reaches the open file.
+		// After the log's directory has been moved away, rotation fails, but writes still reach the
+		// open file.
 		if err := os.Rename(folder, kept); err != nil {
 			t.Fatal(err)
 		}
@@ -132,12 +133,14 @@ func TestALogFileThatCannotBeRotated(t *testing.T) {
 		}
 		time.Sleep(rotateRetry)
 		write("4", false)
-		// It was moved by somebody else, who wants a new one.
+		// If another program renames the log file, the writer creates a new file at the configured
+		// path.
 		if err := os.Rename(path, path+".1"); err != nil {
 			t.Fatal(err)
 		}
 		write("5", false)
-		// A folder that stands there is not moved away.
+		// If a directory has taken the place of the log file, rotation fails and leaves the
+		// directory alone.
 		if err := errors.Join(os.Remove(path), os.Mkdir(filepath.Join(folder, "x"), 0o700), os.Rename(filepath.Join(folder, "x"), path)); err != nil {
 			t.Fatal(err)
 		}
@@ -190,11 +193,11 @@ func TestLogIntoAPipe(t *testing.T) {
 		}
 	}
 	write("nobody reads this\n")
-	// A reader comes, and later another one.
+	// Two readers open the pipe, one after the other. Each must receive a line.
 	for _, reader := range []string{"one", "two"} {
 		got := make(chan error, 1)
 		go func() {
-			file, err := os.Open(path) // which waits for the writer
+			file, err := os.Open(path) // blocks until the pipe has a writer
 			if err == nil {
 				_, err = bufio.NewReader(file).ReadString('\n')
 				err = errors.Join(err, file.Close())
@@ -202,7 +205,7 @@ func TestLogIntoAPipe(t *testing.T) {
 			got <- err
 		}()
 		for reading := true; reading; {
-			write(reader + "\n") // by which the writer finds the reader
+			write(reader + "\n") // this write makes the log notice the reader
 			select {
 			case err := <-got:
 				if reading = false; err != nil {
@@ -212,7 +215,8 @@ func TestLogIntoAPipe(t *testing.T) {
 			}
 		}
 	}
-	// The last one stops reading, while more comes than the pipe and the queue take.
+	// A third reader opens the pipe but never reads, while the log gets more lines than the pipe
+	// and the queue can hold.
 	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -124,7 +124,7 @@ func (h *lineHandler) Handle(_ context.Context, r slog.Record) error {
 	return h.out.write(r.Level, h.render(r, h.json))
 }
 
-// render returns the line of a message, with its line end.
+// render formats a log record as one line of text or JSON, including the final newline.
 func (h *lineHandler) render(r slog.Record, asJSON bool) []byte {
 	attrs := append([]slog.Attr(nil), h.attrs...)
 	r.Attrs(func(a slog.Attr) bool {

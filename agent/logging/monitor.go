@@ -68,7 +68,8 @@ func (m *Monitors) updateLeast() {
 	m.least.Store(least)
 }
 
-// send queues a message for every client that monitors its level. It never waits for a client.
+// send queues a log record for every client that monitors the record's level. It never waits for a
+// client.
 func (m *Monitors) send(shape *lineHandler, r slog.Record) {
 	var plain, object []byte
 	m.mu.Lock()

@@ -145,7 +145,7 @@ func TestFollowersWhileEverybodyLogs(t *testing.T) {
 				}
 				stop()
 				for m.count() > maxFollowers/2 {
-					runtime.Gosched() // places become free a moment after the end
+					runtime.Gosched() // a client's slot is freed shortly after it ends
 				}
 			}
 		})

@@ -14,7 +14,7 @@ func TestPrivateFilesRotateAndKeepWholeLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	const torn = "two\nthr" // what a full disk took of a longer write
+	const torn = "two\nthr" // the part of a longer write that a full disk stored
 	for _, text := range []string{"one\n", torn} {
 		if _, err := log.Write([]byte(text)); err != nil {
 			t.Fatal(err)

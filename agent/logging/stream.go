@@ -52,7 +52,7 @@ func openDevice(path string) (io.WriteCloser, error) {
 // inherited wraps standard output or standard error, which the log must not close.
 type inherited struct{ io.Writer }
 
-// Close leaves the descriptor open for its other users.
+// Close does nothing, because other parts of the process still use the descriptor.
 func (inherited) Close() error { return nil }
 
 func (s *stream) open() error {

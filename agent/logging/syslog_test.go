@@ -74,7 +74,7 @@ func TestASyslogThatHangsHoldsNobodyUp(t *testing.T) {
 		s := newSyslog(f)
 		logger := New(Tee(io.Discard, s), slog.LevelInfo, false)
 		logger.Info("0")
-		synctest.Wait() // it is being written
+		synctest.Wait() // wait until the line is being written
 		for i := range maxQueuedLines + 5 {
 			logger.Info(fmt.Sprint(i + 1))
 		}
@@ -93,7 +93,7 @@ func TestASyslogThatHangsHoldsNobodyUp(t *testing.T) {
 		stuck := newSyslog(&fakeSyslog{hold: make(chan struct{})})
 		hold := stuck.to.(*fakeSyslog).hold
 		New(Tee(io.Discard, stuck), slog.LevelInfo, false).Info("1")
-		if err := stuck.Close(); err != nil { // it comes back
+		if err := stuck.Close(); err != nil { // Close must return although syslog hangs
 			t.Error(err)
 		}
 		close(hold)

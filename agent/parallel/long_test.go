@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// TestLong runs itself in a child process, in which it is a long test.
+// TestLong checks when [Long] skips a test. It runs itself in a child process, and calls Long
+// there.
 func TestLong(t *testing.T) {
 	if flag.Arg(0) == "child" {
 		Long(t)

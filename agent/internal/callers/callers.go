@@ -1,5 +1,7 @@
 // Package callers determines who has sent a query or command, so that a rate limit can be shared
 // fairly among callers. See agent/fair/DESIGN.md.
+//
+// The package uses only data that agents of earlier releases already send.
 package callers
 
 import (
@@ -43,7 +45,8 @@ type Request struct {
 	service, node, instance string
 }
 
-// Query returns the Request for a query. q is nil for an RPC that is not a query of the state.
+// Query returns the Request for a query. q is nil for an RPC that is not a query of the state. On a
+// server, the source of a forwarded query is only the forwarding agent, not that agent's client.
 func Query(ctx context.Context, o mvcc.ReadOptions, q any) Request {
 	r := Request{Token: o.Token, class: lookups, source: fair.Source(ctx), operation: typeName(q)}
 	if o.Mode == mvcc.Stale {
@@ -121,7 +124,12 @@ func (r Request) In(t catalog.Table) Request {
 }
 
 // Caller returns the position of the request in the hierarchy of rate limit shares: its class,
-// token, source and subject. All tokens that are not known to be valid use a single share.
+// token, source and subject. The subject is the operation, together with its service or the first
+// segment of its KV key.
+//
+// All tokens that are not known to be valid use a single share. A server looks the token up, and
+// ignores it if ACLs are disabled. A client agent treats a token as valid once a request with it
+// has succeeded.
 func (r Request) Caller(validToken bool) fair.Caller {
 	subject := r.operation + " " + r.service + " " + r.instance + " " + r.object
 	if validToken {
