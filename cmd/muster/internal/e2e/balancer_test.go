@@ -155,7 +155,8 @@ func testBalancer(t *testing.T, c *proctest.Cluster, config *api.Config) {
 	}
 
 	replaced := 0
-	// The agents have just started, so a wait outlasts -idle.
+	// Use a short -idle. The agents have only just started, and a wait is confirmed only once their
+	// records of clients cover that time.
 	runWithHosts(t, server, `"$SCRIPTS/rolling-deploy.sh" -idle=1s -grace=10ms web host`, func(request []string) {
 		id := request[1]
 		if counts, err := caller.count(200); err != nil || counts[id] > 0 {

@@ -20,11 +20,14 @@ import (
 )
 
 const (
-	// canarySample requests measure a share. At 50%, its standard deviation is about one point.
+	// canarySample is the number of requests that measure the canary's share. At a share of 50%,
+	// the standard deviation of the result is about one percentage point.
 	canarySample = 2000
-	// canaryProbe requests show whether a sample is worth taking.
+	// canaryProbe is the number of requests in a small first sample, which shows whether a full
+	// sample is worth taking.
 	canaryProbe = 50
-	// requestInterval is the pause between requests while a proxy has yet to follow a change.
+	// requestInterval is the pause between requests while the test waits for a proxy to pick up a
+	// change.
 	requestInterval = 5 * time.Millisecond
 )
 

@@ -21,13 +21,14 @@ import (
 )
 
 const (
-	// turns is how often those who are compared are asked in turn, and turnTime for
-	// how long each: the system shows processor time in hundredths of a second.
+	// turns is how many times each of the compared loads is measured, in alternation. turnTime is
+	// the length of one measurement. It must not be too short, because the system reports CPU time
+	// in hundredths of a second.
 	turns    = 5
 	turnTime = time.Second
-	// fewAskers and manyAskers are how many clients ask at once.
+	// fewAskers and manyAskers are the numbers of concurrent clients.
 	fewAskers, manyAskers = 16, 64
-	// askLimit bounds one question.
+	// askLimit is the timeout of one request.
 	askLimit = 20 * time.Second
 )
 
@@ -80,7 +81,8 @@ func asking(b *testing.B, askers int, network, address string, texts ...[]byte) 
 		}
 		return int(asked.Load())
 	}
-	// Connections that ask nothing are closed after a while: each asks at once.
+	// Send requests on all connections right away, because the agent closes connections that stay
+	// silent.
 	run(10 * time.Millisecond)
 	return run
 }
@@ -274,7 +276,7 @@ func BenchmarkClusterReads(b *testing.B) {
 	f, leader := benchFleet(b)
 	for _, c := range []struct{ name, target string }{
 		{"key", "/v1/kv/bench"},
-		{"keys", "/v1/kv/bench/%d"}, // each who asks has his own
+		{"keys", "/v1/kv/bench/%d"}, // each client reads its own key
 		{"health-3", "/v1/health/service/of3?passing"},
 		{"health-50", "/v1/health/service/of50?passing"},
 	} {
@@ -303,7 +305,8 @@ func benchReads(b *testing.B, f *proctest.Cluster, leader *proctest.Agent, asker
 	spent := func(turns []turn, by ...*proctest.Agent) float64 {
 		return middle(turns, func(t turn) float64 { return t.of(by...) })
 	}
-	// What a process spends on being there is no part of any read.
+	// busy returns the CPU time per read, after subtracting the CPU time that the processes use
+	// while they are idle.
 	busy := func(turns []turn, by ...*proctest.Agent) float64 {
 		return middle(turns, func(t turn) float64 { return t.of(by...) - spent(idle, by...)/t.rate })
 	}

@@ -21,14 +21,16 @@ import (
 var failoverRounds = flag.Int("failover", 0, "how often TestFailover measures each loss; 0 skips it")
 
 const (
-	// failoverSlack is how many times slower than its goal a loss may be noticed
-	// before the test fails: figures are read by people, and machines are busy.
+	// failoverSlack is the factor by which a measured time may exceed its goal before the test
+	// fails. It is large because the machine may be busy, and the logged times are meant for people
+	// to judge.
 	failoverSlack = 5
-	// failoverPool is how many agents are in the pool in which clients are lost.
+	// failoverPool is the number of agents, including three servers, in the cluster in which client
+	// agents fail.
 	failoverPool = 10
-	// failoverPause is between two rounds, in which everybody calms down.
+	// failoverPause is the pause between two rounds, which lets the cluster settle.
 	failoverPause = time.Second
-	// lookOften is between two looks at something that is measured.
+	// lookOften is the polling interval during a measurement.
 	lookOften = 2 * time.Millisecond
 )
 
@@ -192,7 +194,7 @@ func TestFailoverOfClient(t *testing.T) {
 		func(v *proctest.Agent) { v.Stop(t, syscall.SIGKILL) }, again)
 	lost("graceful leave of a client agent", 500*time.Millisecond, gossip.Left,
 		func(v *proctest.Agent) {
-			go func() { _ = v.Client.Agent().Leave() }() // what comes of it is looked at
+			go func() { _ = v.Client.Agent().Leave() }() // the test checks the effect instead of the error
 		},
 		func(v *proctest.Agent) { v.Wait(t); again(v) })
 	lost("a silent host in a pool of ten", 8*time.Second, gossip.Failed,
@@ -234,7 +236,7 @@ func restartSoon(t *testing.T, f *proctest.Cluster) {
 		took := time.Since(began)
 		longest = max(longest, took)
 		offerService(t, v)
-		<-time.After(3 * time.Second) // as long as noticing takes, and again
+		<-time.After(3 * time.Second) // longer than the detection of a failure takes
 		cancel()
 		if text, was := <-bad; was && took < time.Second {
 			t.Errorf("%s was back after %s, and was %s", v.Name, took, text)

@@ -28,19 +28,21 @@ var (
 )
 
 const (
-	// longFaults is from when on faults last as long as they do in production.
+	// longFaults is the test duration from which the injected faults last as long as they do in
+	// production.
 	longFaults = 10 * time.Minute
-	// stopShort and stopLong are how long a leader is stopped.
+	// stopShort and stopLong are the two durations for which a leader's process is suspended.
 	stopShort, stopLong = 3 * time.Second, 10 * time.Second
-	// fewestOperations are in each history.
+	// fewestOperations is the minimum number of client operations in each checked history.
 	fewestOperations = 5000
-	// faultClients is how many clients work at each agent.
+	// faultClients is the number of clients that send requests to each agent.
 	faultClients = 3
-	// progressLimit is how long survivors may take to carry out operations again.
+	// progressLimit is how long the remaining agents may take to serve operations again after a
+	// fault.
 	progressLimit = 30 * time.Second
 	// fullFor is how long a disk stays full.
 	fullFor = 3 * time.Second
-	// smallDisk holds a server's data and little more.
+	// smallDisk is the mount option for a file system that holds a server's data and little more.
 	smallDisk = "size=64m"
 )
 

@@ -209,7 +209,8 @@ func (p *logPipe) block(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.reading.Wait()
-	// The pipe is opened again because the agent shares the flags of p.in.
+	// Open the pipe again in non-blocking mode. Changing the mode of p.in would also affect the
+	// agent, which shares that descriptor's flags.
 	fd, err := syscall.Open(fmt.Sprint("/proc/self/fd/", p.in.Fd()), syscall.O_WRONLY|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)

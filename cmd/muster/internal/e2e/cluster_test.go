@@ -55,7 +55,7 @@ func TestE2EClusterCommands(t *testing.T) {
 		t.Errorf("info of the leader:\n%s", info)
 	}
 
-	// Snapshots are saved again and again until somebody says stop.
+	// "muster snapshot agent" saves snapshots repeatedly until it is stopped.
 	backups := t.TempDir()
 	saver := startMuster(t, "snapshot", "agent", "-interval=1s", "-retain=2", "-local-path="+backups, "-http-addr="+leader.Address())
 	eventually(t, settleLimit, "three snapshots are saved", func(context.Context) error {
@@ -71,7 +71,8 @@ func TestE2EClusterCommands(t *testing.T) {
 		t.Errorf("kept %s", kept)
 	}
 
-	// One fails for good, one leaves, one is left.
+	// One follower fails permanently and the other leaves the cluster, so that only the leader
+	// remains.
 	failed, leaving := c.Followers(leader)[0], c.Followers(leader)[1]
 	name := failed.Name
 	failed.Kill(t)

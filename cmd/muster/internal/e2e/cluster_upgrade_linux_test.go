@@ -46,24 +46,26 @@ type upgrade struct {
 	checks  map[*proctest.Agent]map[string]*api.AgentCheck // each agent's checks before the upgrade
 	told    int                                            // number of client failures already examined
 
-	// These are used if the release has the etcd and ZooKeeper stores.
+	// The following fields are used if the release has the etcd and ZooKeeper stores.
 	stores    map[*proctest.Agent]storePorts
 	etcd      *etcdWorkload
 	zooKeeper *zooKeeperTrial
 	znodes    []znodeSet // one for each mix of versions
 
-	// These are used if the release has protocol 8.
+	// The following fields are used if the release supports log protocol version 8.
 	kubernetes kubernetesStub
 	bridges    []kubernetesBridge // one for each mix of versions, as are zoned and batches
 	zoned      []zonedService
 	batches    []concurrentWrites // only after a restore; otherwise they are part of the etcd workload
 	puts       []etcdEvent        // the acknowledged single puts of that workload, guarded by its mutex
 
-	// These are used if the release has protocol 9, one for each mix of versions.
+	// The following fields are used if the release supports log protocol version 9. The lists get
+	// one element for each mix of versions.
 	percents []percentService
 	claims   []nameClaim
 
-	// This is used if the release has protocol 10, one for each mix of versions.
+	// labeled is used if the release supports log protocol version 10. It gets one element for each
+	// mix of versions.
 	labeled []labeledService
 }
 
@@ -225,7 +227,8 @@ func (u *upgrade) putConcurrently(ctx context.Context) {
 	var group sync.WaitGroup
 	for i := range 6 {
 		group.Go(func() {
-			// The history finds such a transaction by its value. It reads nothing, so it has no result to check there.
+			// Record the put as a transaction, which the history check identifies by its unique
+			// value. The put reads nothing, so there is no result to check.
 			x := etcdTxn{puts: []string{fmt.Sprint("batched/", i)}, value: fmt.Sprint(rand.Uint64()), sent: time.Since(w.began)}
 			r, err := kv.Put(ctx, &pb.PutRequest{Key: []byte(x.puts[0]), Value: []byte(x.value)})
 			w.locked(func() {
@@ -366,7 +369,8 @@ func (u *upgrade) handOver(t *testing.T, to *proctest.Agent) {
 		t.Fatalf("%s leads, want %s", leader.Name, to.Name)
 	}
 	u.awaitAllClients(t)
-	// The binaries of 0.4 to 0.6 fail a blocking query whose wait ends while they step down.
+	// Excuse a known defect: releases 0.4 to 0.6 fail a blocking query whose wait ends while the
+	// leader steps down.
 	defective := former.Binary != u.next && slices.Contains([]string{"0.4.0", "0.5.0", "0.6.0"}, u.from.version)
 	u.nobodyElseNoticed(t, "the hand-over to "+to.Name, func(f agenttest.Failure) bool {
 		return defective && f.Agent == former.Name && strings.HasPrefix(f.Text, "500 No cluster leader (GET ") && strings.Contains(f.Text, "&wait=")
@@ -394,7 +398,7 @@ func (u *upgrade) finish(t *testing.T) {
 	if err := u.load.Finish(); err != nil {
 		t.Error(err)
 	}
-	// Without faults, run only stops the clients and checks their histories.
+	// Given no faults to inject, the run methods only stop the clients and check their histories.
 	if u.from.stores {
 		u.zooKeeper.run(nil, nil)
 	}

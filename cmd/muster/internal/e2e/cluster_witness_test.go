@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// steady is a service of which every agent has an instance, that passes.
+	// steady is the name of a service that has one passing instance on every agent.
 	steady = "steady"
-	// dnsLimit is how long a witness waits for an answer; a busy machine is slow.
+	// dnsLimit is how long a witness waits for a DNS answer. It allows for a busy machine.
 	dnsLimit = 5 * time.Second
 	// witnessInterval is the time between two queries to one agent.
 	witnessInterval = 50 * time.Millisecond

@@ -21,7 +21,7 @@ func TestE2EShellsComplete(t *testing.T) {
 	program := binary(t)
 	for _, shell := range []struct {
 		name  string
-		args  []string // begin a shell without anybody's settings
+		args  []string // arguments that start the shell without the user's settings
 		setUp string
 	}{
 		{"bash", []string{"--norc", "--noprofile", "-i"}, "PS1='rea''dy> '; source <(muster completion bash)"},

@@ -21,13 +21,13 @@ var dockerEngine = flag.Bool("docker", false, "build and run the container image
 var userEnvironment = os.Environ()
 
 const (
-	// dockerLimit is how long one command of Docker may take; building compiles
-	// everything anew.
+	// dockerLimit is the timeout of one Docker command. It is long because a build compiles
+	// everything without a cache.
 	dockerLimit = 10 * time.Minute
-	// pullLimit is how long the base image may take to arrive.
+	// pullLimit is the timeout for pulling the base image.
 	pullLimit = 3 * time.Minute
-	// healthyLimit is how long a container may take to call itself healthy: some
-	// of the intervals that the Dockerfile sets.
+	// healthyLimit is how long a container may take to pass its health check. It covers several of
+	// the intervals that the Dockerfile sets.
 	healthyLimit = time.Minute
 )
 

@@ -116,7 +116,8 @@ func (w *etcdWorkload) drain() {
 	w.watchers.stop()
 }
 
-// outlast waits until the other agents accept writes and expire leases without the victim.
+// outlast waits until all agents other than the one with the index victim have accepted writes, and
+// a lease has expired.
 func (w *etcdWorkload) outlast(victim int) {
 	w.awaitWrites(victim)
 	var before int

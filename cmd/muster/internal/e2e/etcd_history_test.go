@@ -46,7 +46,8 @@ type etcdBatch struct {
 	received      time.Duration
 }
 
-// etcdRevision is the change that created a revision and the resulting keys.
+// etcdRevision holds the events that created one revision of the store, and the keys that exist at
+// that revision.
 type etcdRevision struct {
 	events []etcdEvent
 	keys   map[string]etcdEvent

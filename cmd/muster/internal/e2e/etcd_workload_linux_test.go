@@ -18,7 +18,7 @@ import (
 const (
 	etcdLeaseTTL    = 2 * time.Second
 	etcdCallTimeout = 5 * time.Second
-	// etcdFaultPace is the pace of the workload in fault tests.
+	// etcdFaultPace is the interval between the requests of each client in the fault tests.
 	etcdFaultPace = 25 * time.Millisecond
 )
 
@@ -77,7 +77,8 @@ func startEtcdWorkload(t *testing.T, addresses []string, pace time.Duration) *et
 	t.Cleanup(w.writers.stop)
 	for agent := range w.conns {
 		w.writers.every(pace, func(ctx context.Context) { w.update(ctx, agent) })
-		// A separate reader keeps probing a server whose writes hang.
+		// Read in a separate loop, so that a server is still tested with reads while its writes
+		// hang.
 		w.writers.every(pace, func(ctx context.Context) { w.transact(ctx, agent, etcdTxn{}, 0) })
 		w.writers.every(pace, func(ctx context.Context) { w.holdLease(ctx, agent) })
 		w.watchers.every(pace, func(ctx context.Context) { w.watch(ctx, agent, &w.watched[agent]) })
@@ -131,7 +132,8 @@ func (w *etcdWorkload) transact(ctx context.Context, agent int, x etcdTxn, lease
 	return x
 }
 
-// sendEtcdTxn sends half of the read-only transactions as plain range requests.
+// sendEtcdTxn sends a transaction. If the transaction only reads, it is sent as a plain range
+// request half of the time, so that both calls are tested.
 func sendEtcdTxn(ctx context.Context, kv pb.KVClient, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	if len(r.Success) > 1 || rand.N(2) == 0 {
 		return kv.Txn(ctx, r)

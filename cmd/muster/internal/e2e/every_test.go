@@ -138,7 +138,7 @@ var usable = map[string]string{
 	"snapshot save":                 "FOLDER/state.snap",
 	"status":                        "reads",
 	"tls bootstrap":                 "-servers=n1 FOLDER/cluster",
-	"tls ca create":                 "-days=0", // which writes nothing beside the source
+	"tls ca create":                 "-days=0", // fails, so it writes no files into the source tree
 	"tls cert create":               "-server -days=0",
 	"tls renew":                     "FOLDER",
 	"tls rotate-ca":                 "-phase=trust FOLDER",
@@ -275,7 +275,7 @@ func TestEveryCommandRefusesArguments(t *testing.T) {
 func TestEveryCommandWithoutAgent(t *testing.T) {
 	closed := fmt.Sprint("127.0.0.1:", agenttest.Ports(t, 1)[0]) // reserved, so that no other test listens there
 	for _, c := range everyCommand(t) {
-		if !c.asks || c.name == "snapshot agent" { // which tries again, and logs why
+		if !c.asks || c.name == "snapshot agent" { // the snapshot agent logs the error and retries
 			continue
 		}
 		for address, shown := range map[string]string{closed: closed, "unix:///nowhere/muster.sock": "/nowhere/muster.sock"} {
@@ -289,7 +289,7 @@ func TestEveryCommandWithoutAgent(t *testing.T) {
 // Every command times out if the agent accepts connections but never responds.
 func TestEveryCommandAtFrozenAgent(t *testing.T) {
 	t.Setenv("MUSTER_HTTP_TIMEOUT", "100ms")
-	frozen, err := net.Listen("tcp", "127.0.0.1:0") // the system takes connections for it
+	frozen, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections, but nothing responds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -311,7 +311,7 @@ var finishing = map[string]int{"exec": 1, "lock": 1, "monitor": 0, "snapshot age
 func TestE2EEveryCommandInterrupted(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
-	binary(t) // which a test may be skipped by
+	binary(t) // may skip the test, so call it first
 	sideBySide(t, everyCommand(t), func(c tried) {
 		if !c.asks {
 			return
@@ -326,7 +326,7 @@ func TestE2EEveryCommandInterrupted(t *testing.T) {
 		var asked net.Conn
 		state, errs := c.start(t, nil, []string{"-http-addr=" + frozen.Addr().String()}, func(p *os.Process) {
 			if asked, err = frozen.Accept(); err == nil {
-				_, err = asked.Read(make([]byte, 1)) // of the request
+				_, err = asked.Read(make([]byte, 1)) // wait for the first byte of the request
 			}
 			_ = p.Signal(os.Interrupt)
 		})

@@ -58,7 +58,8 @@ func TestE2EExec(t *testing.T) {
 	muster(t, asker, "exec", "-token="+token(policy), "true").Check(t, clitest.Want{Err: "lacks permission 'event:write' on \"_rexec\"", Code: 1})
 	may := "-token=" + token(policy+` event "_rexec" { policy = "write" }`)
 
-	// The user has had enough once all but the slow one are done.
+	// start runs "muster exec" in the background, so that the test can interrupt it once all nodes
+	// but the slow one have finished.
 	start := func(args ...string) *proctest.Process {
 		return startMuster(t, append([]string{"exec", "-wait=1m", "-http-addr=" + asker.Address(), may}, args...)...)
 	}
@@ -91,7 +92,8 @@ func TestE2EExec(t *testing.T) {
 	}
 	muster(t, asker, "kv", "get", "-token="+root, "-keys", "_rexec").Check(t, clitest.Want{})
 
-	// Nobody reads what the nodes print.
+	// If the reader of its output has gone, "muster exec" must not leave the command running on the
+	// node.
 	unread, closed, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -105,7 +107,8 @@ func TestE2EExec(t *testing.T) {
 	closed.Close()
 	expectNoChild(t, folder)
 
-	// An agent that stops ends what it runs, and says so.
+	// An agent that stops terminates the command that it is running, and reports that to "muster
+	// exec".
 	command = start("-node=n3", onNodes)
 	shows(command.Stdout, "n3: working\n")
 	agents[2].Stop(t, syscall.SIGTERM)

@@ -15,12 +15,13 @@ import (
 )
 
 const (
-	// firstWriteRuns is how often each start is measured.
+	// firstWriteRuns is how many times each kind of start is measured.
 	firstWriteRuns = 5
-	// firstWriteGoal is what a start takes at most where nothing else runs. It is
-	// told, and not held against a machine that is busy with other tests.
+	// firstWriteGoal is the expected time until the first write on an idle machine. The test only
+	// logs this goal, because other tests may keep the machine busy.
 	firstWriteGoal = 500 * time.Millisecond
-	// firstWriteLimit is what the middle one of the runs may take anywhere.
+	// firstWriteLimit is the median time until the first write above which the test fails, even on
+	// a busy machine.
 	firstWriteLimit = 10 * time.Second
 )
 
@@ -29,7 +30,7 @@ const (
 func TestFirstWrite(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
-	binary(t) // which may have to be built first
+	binary(t) // build the binary before the measurement
 	for _, multiplier := range []int{1, consensus.MaxMultiplier} {
 		t.Run(fmt.Sprintf("multiplier %d", multiplier), func(t *testing.T) {
 			t.Parallel()

@@ -41,7 +41,8 @@ func serverPortFlag(port int) string { return fmt.Sprint("-server-port=", port) 
 type recordedHosts struct {
 	// Moved is the time that the server has recorded for its move.
 	Moved time.Time `json:"moved"`
-	// Fork is its last log index before the move. It exists since release 0.11, like the data of the old host.
+	// Fork is the server's last log index before its move. Recordings have it since release 0.11,
+	// as they do the data of the old host.
 	Fork uint64 `json:"fork,omitempty"`
 }
 
@@ -102,7 +103,8 @@ func (h *recordedHosts) openMoves(t *testing.T, folder string) {
 	}
 	expectFailure(t, launch(t, data("clone.tar.gz")), originalText) // although the original is not running
 
-	// A recorded move is too old to stop a server, so the test moves it again. It must keep the earlier move.
+	// The recorded move is too old to make a server stop, so the test moves the server again. The
+	// server must keep its record of the earlier move.
 	moved := data("moved.tar.gz")
 	p := startServer(t, moved)
 	if got := awaitMove(t, moved, recordedAddress(portAfterMove))[recordedAddress(portBeforeMove)]; !got.Equal(h.Moved) {
@@ -116,7 +118,8 @@ func (h *recordedHosts) openMoves(t *testing.T, folder string) {
 		expectFailure(t, launch(t, data("outdated.tar.gz"), serverPortFlag(portBeforeMove)), outdatedText)
 	}
 
-	// Only the recorded address leads a new copy to its original.
+	// Start the original server, and then a copy of its data. The copy must stop, although it can
+	// find the original only through the address in the recorded data.
 	startServer(t, data("original.tar.gz"), serverPortFlag(portBeforeMove))
 	expectFailure(t, launch(t, data("original.tar.gz")), originalText)
 }

@@ -28,7 +28,8 @@ type unnumberedCheck struct {
 // properties by which the agent recognizes a check without an ID: its name, its timing, or what it
 // checks.
 func unnumberedChecks() []unnumberedCheck {
-	// The scripts finish only during the recording, so that a new run cannot pass the test.
+	// script returns a script check that finishes only while the data is being recorded. Later it
+	// hangs, so the test can pass only if the agent restores the recorded result.
 	script := func(output string) string {
 		command := `test "$FORMATS_RECORDING" || exec sleep 300; printf ` + output + "; exit 2"
 		return fmt.Sprintf(`{ name = "script", args = ["sh", "-c", %q], interval = "10s", timeout = "1h" }`, command)

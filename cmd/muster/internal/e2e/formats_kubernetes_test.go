@@ -39,7 +39,7 @@ func startKubernetesStub(t *testing.T, address string) kubernetesStub {
 		SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC),
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 	}
-	// An Ed25519 signature uses no randomness.
+	// The certificate is the same in every run, because an Ed25519 signature uses no randomness.
 	certificate, err := x509.CreateCertificate(nil, template, template, issuerKey().Public(), issuerKey())
 	if err != nil {
 		t.Fatal(err)

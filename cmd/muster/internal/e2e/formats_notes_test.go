@@ -22,7 +22,9 @@ import (
 // recordedNotes describes the agents with renamed checks, saved TTL reports, removed services and records of a recovery.
 type recordedNotes struct {
 	Checks map[string]recordedAnswer `json:"checks"`
-	// Renamed is the instance whose HTTP check lost its ID. Release 0.9, whose recording omits it, renamed the later one.
+	// Renamed is the instance whose HTTP check lost its ID to another instance's check. The
+	// recording of release 0.9 omits this field. That release renamed the check of the later
+	// instance.
 	Renamed string `json:"renamed,omitempty"`
 	// Replaced is the error with which the former server stopped, up to the path of its directory.
 	Replaced string `json:"replaced"`
@@ -91,7 +93,8 @@ func (n *recordedNotes) openChecks(t *testing.T, folder string) {
 			t.Errorf("check %s belongs to %s, and belonged to %s", id, c.ServiceID, owner)
 		}
 	}
-	// The ID returns to a displaced instance, with the failure that its placeholder has kept.
+	// When the instance that holds the check ID "ttl" is deregistered, the ID returns to an
+	// instance that had lost it. That check must still be critical.
 	sendChanges(t, p, []recordedChange{{"/v1/agent/service/deregister/ttl-3", ""}})
 	if c := expectStatus(t, p, "ttl", api.HealthCritical); c.ServiceID != "ttl-1" {
 		t.Errorf("the TTL check is %+v, want that of ttl-1", c)
@@ -212,7 +215,9 @@ func (n *recordedNotes) openReplacement(t *testing.T, folder string) {
 	expectFailure(t, launch(t, former("replaced.tar.gz")), n.Replaced)
 	expectFailure(t, launch(t, former("copy.tar.gz")), copyText)
 
-	// The recorded address shows that the prepared server is no copy, and the recorded outage that the recovery has replaced it.
+	// Start the recovered server, and then prepare a former server for a recovery of its own. The
+	// former server must stop. Its recorded address shows that it is no copy, and the recorded
+	// outage shows that the other recovery has replaced it.
 	successor := startServer(t, unpackedSettings(t, filepath.Join(folder, "successor.tar.gz"), recordedSuccessor, true))
 	s := former("former.tar.gz")
 	prepareFromOwnData(t, binary(t), s)

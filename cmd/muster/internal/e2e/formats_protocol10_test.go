@@ -80,7 +80,8 @@ func (s labeledService) use(t *testing.T, p *proctest.Agent) {
 // begins a new generation, which tells agents that the servers may have lost data.
 func prepareRecovery(t *testing.T, p *proctest.Agent) {
 	t.Helper()
-	// A generation requires the recorded protocol version, which the leader writes before its own catalog entry.
+	// Wait for the leader's own catalog entry. The leader records the protocol version before that
+	// entry, and a recovery begins a new generation only if that version is recorded.
 	expectPorts(t, p, "consul.service.consul.", uint16(p.Ports.Server))
 	p.Stop(t, syscall.SIGTERM)
 	prepareFromOwnData(t, p.Binary, p.Config)

@@ -79,7 +79,8 @@ func (s drainedService) edit(t *testing.T, p *proctest.Agent) {
 // use checks that the drains left by edit still apply, also to a host that registers only now, and that they can be ended.
 func (s drainedService) use(t *testing.T, p *proctest.Agent) {
 	t.Helper()
-	// A UDP response has at most three instances, so it could hide a fourth.
+	// Remove two available instances. A UDP response has at most three instances, so they could
+	// hide an instance that is wrongly returned.
 	for _, port := range []int{131, 135} {
 		sendChanges(t, p, []recordedChange{{"/v1/catalog/deregister", fmt.Sprintf(`{"Node":%q}`, s.id(port))}})
 	}

@@ -112,7 +112,8 @@ func recordDeletions(t *testing.T, binary, folder string, want *recorded) {
 func createDeletionSet(t *testing.T, p *proctest.Agent, ports storePorts, name string) deletionSet {
 	t.Helper()
 	p.AwaitLeader(t)
-	// The leader records the protocol version before its own catalog entry.
+	// Wait for the leader's own catalog entry, which shows that the leader has recorded the
+	// protocol version.
 	expectPorts(t, p, "consul.service.consul.", uint16(p.Ports.Server))
 	top := "/v1/kv/" + name
 	remove := func(path string) { sendChange(t, p, http.MethodDelete, recordedChange{path: top + path}) }
@@ -156,7 +157,8 @@ func reapEarly(t *testing.T, p *proctest.Agent) {
 			t.Fatalf("cannot add tombstone %d: %.300v", i, err)
 		}
 	}
-	// The tombstone of a tree replaces those that are left.
+	// Delete the whole prefix. Its single tombstone replaces the tombstones that have not been
+	// reaped yet.
 	sendChanges(t, p, []recordedChange{{"/v1/kv/ballast/last", ""}})
 	sendChange(t, p, http.MethodDelete, recordedChange{path: "/v1/kv/ballast/?recurse"})
 }
@@ -231,7 +233,8 @@ func (d *recordedDeletions) open(t *testing.T, folder, nodeID string) {
 			t.Errorf("%s has the index %d, and had %d: %v", path, got.Index, want.Index, err)
 		}
 	}
-	// The leader adds marks when it reaps the remaining tombstones.
+	// Compare only the recorded marks, because the leader adds further marks when it reaps the
+	// remaining tombstones.
 	marks := kvMarks(t, saveSnapshot(t, p))
 	for _, set := range d.Sets {
 		for name, want := range d.Marks {

@@ -32,7 +32,8 @@ func createZonedService(t *testing.T, p *proctest.Agent, name string) zonedServi
 	sendChanges(t, p, []recordedChange{
 		{"/v1/catalog/register", fmt.Sprintf(instance, s, "a", 85, 1)},
 		{"/v1/catalog/register", fmt.Sprintf(instance, s, "b", 86, 3)},
-		// With the default of 50%, a quarter of the calls would go to zone b.
+		// Raise MaxOverloadPercent, so that all calls stay in zone a. With the default of 50%, a
+		// quarter of the calls would go to zone b.
 		{"/v1/traffic/" + string(s), `{"PreferZone":true,"MaxOverloadPercent":100}`},
 	})
 	expectPorts(t, p, string(s)+".service.consul.", 85)

@@ -112,7 +112,8 @@ func TestRecordFormats(t *testing.T) {
 	for _, service := range want.Drained {
 		service.edit(t, p)
 	}
-	// Only one import runs at a time. The log finishes that of the snapshot, and begins another.
+	// Only one import can run at a time. Finish the import that began before the snapshot, and
+	// begin another, so that the log has both steps.
 	finished := want.Import
 	finished.finish(t, p, stores, 5)
 	want.Import = beginSubtreeImport(t, p, "in-log", importedZxid)
@@ -157,13 +158,15 @@ func TestRecordFormats(t *testing.T) {
 	want.NodeIDs[recordedSecondary] = packData(t, secondary, filepath.Join(folder, "secondary.tar.gz"))
 	want.NodeIDs[recordedServer] = packData(t, p, filepath.Join(folder, "server.tar.gz"))
 
-	// A restore in that server's log would replace the state of its snapshot, so another server records one.
+	// Record a restore on a separate server. In the first server's log, a restore would replace the
+	// state that its snapshot holds.
 	third := recordedSettings(t, recordedRestored, true)
 	p = launchBinary(t, path, third, append(serverFlags(t, third, ca, "dc1"),
 		"-hcl="+bootstrapACLs, "-hcl="+stores.hcl(), "-hcl="+inZoneA, "-hcl="+inSharedNode, "-hcl="+logOnly)...)
 	p.AwaitLeader(t)
 	restoreThroughLog(t, p, archive, "restored")
-	// The leader starts to time lock delays within a second of the first session that has one, so it ends the second.
+	// The leader starts to time lock delays only within a second of the first session that has one.
+	// Use two delays, so that the leader itself ends the second one.
 	createLockDelay(t, p, "in-log", 1500*time.Millisecond).awaitEnd(t, p)
 	createLockDelay(t, p, "in-log", time.Second).awaitEnd(t, p)
 	want.BriefDelay = createLockDelay(t, p, "in-log", briefLockDelay)
@@ -286,7 +289,7 @@ func sendChange(t *testing.T, p *proctest.Agent, method string, c recordedChange
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, _ := io.ReadAll(reply.Body) // says more of a refusal
+	text, _ := io.ReadAll(reply.Body) // the body explains a rejection
 	reply.Body.Close()
 	if reply.StatusCode != http.StatusOK {
 		t.Fatalf("%s: %s: %s", c.path, reply.Status, text)

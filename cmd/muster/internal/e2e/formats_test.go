@@ -37,7 +37,7 @@ type recorded struct {
 	NodeIDs map[string]string         `json:"node_ids"`
 	Objects []objectSet               `json:"objects,omitempty"` // since disk format 2
 
-	// These exist since release 0.3.
+	// Recordings have the following fields since release 0.3.
 	Unrestored map[string]recordedAnswer `json:"unrestored,omitempty"` // the server's responses that a restore changes
 	Secondary  map[string]recordedAnswer `json:"secondary,omitempty"`
 	Etcd       []etcdSet                 `json:"etcd,omitempty"`
@@ -45,7 +45,7 @@ type recorded struct {
 	Delays     []lockDelay               `json:"delays,omitempty"`
 	Rows       map[string]int            `json:"rows,omitempty"` // of the snapshot file, by type
 
-	// These exist since release 0.4.
+	// Recordings have the following fields since release 0.4.
 	Batches    []concurrentWrites        `json:"batches,omitempty"`
 	Zoned      []zonedService            `json:"zoned,omitempty"`
 	Kubernetes []kubernetesBridge        `json:"kubernetes,omitempty"`
@@ -53,35 +53,37 @@ type recorded struct {
 	Restored   map[string]recordedAnswer `json:"restored,omitempty"`   // the responses of the server that restored the snapshot file
 	BriefDelay lockDelay                 `json:"brief_delay,omitzero"` // is pending on that server
 
-	// These exist since release 0.5.
+	// Recordings have the following fields since release 0.5.
 	Shared   []sharedService  `json:"shared,omitempty"`
 	Percents []percentService `json:"percents,omitempty"`
 	Claims   []nameClaim      `json:"claims,omitempty"`
 
-	// These exist since release 0.6.
+	// Recordings have the following fields since release 0.6.
 	Labeled   []labeledService          `json:"labeled,omitempty"`
 	Recovered map[string]recordedAnswer `json:"recovered,omitempty"` // the responses of the server that was recovered
 	Cache     *recordedCache            `json:"cache,omitempty"`
 
-	// These exist since release 0.7.
+	// Recordings have the following fields since release 0.7.
 	Drained         []drainedService   `json:"drained,omitempty"`
 	SharedExpecting []expectingService `json:"shared_expecting,omitempty"`
 	LocalExpecting  expectingService   `json:"local_expecting,omitempty"` // is registered at the client agent
 
-	// These exist since release 0.8.
+	// Recordings have the following fields since release 0.8.
 	Clusters  map[string]clusterIdentity `json:"clusters,omitempty"` // of the servers that were recovered, by name
 	Deletions *recordedDeletions         `json:"deletions,omitempty"`
 
-	// This exists since release 0.9.
+	// Recordings have Notes since release 0.9.
 	Notes *recordedNotes `json:"notes,omitempty"`
 
-	// This exists since release 0.10.
+	// Recordings have Hosts since release 0.10.
 	Hosts *recordedHosts `json:"hosts,omitempty"`
 
-	// This is set since release 0.12.
+	// HasResults is set in recordings since release 0.12, which saves the results of configured
+	// checks.
 	HasResults bool `json:"has_results,omitempty"`
 
-	// This is set since release 0.13.
+	// HasIdentities is set in recordings since release 0.13, which saves each result with the
+	// identity of its check.
 	HasIdentities bool `json:"has_identities,omitempty"`
 }
 
@@ -250,7 +252,9 @@ func openRecorded(t *testing.T, folder string) {
 	// Releases up to 0.4 did not scale the warning weight with the weight of a traffic policy.
 	text = regexp.MustCompile(`("Passing": *95,\s*"Warning": *)1\b`).ReplaceAll(text, []byte("${1}95"))
 	want := clitest.DecodeJSON[recorded](t, string(text))
-	// Recordings that need the fixed address take turns. Waiting for it in parallel could use up the slots that its holder's subtests need.
+	// Recordings that need the fixed address of the Kubernetes stub run one after the other. If
+	// they waited for the address in parallel, they could use up the slots for parallel tests,
+	// which the subtests of the address's holder need.
 	if !want.hasProtocol8() {
 		t.Parallel()
 	} else {
@@ -369,7 +373,8 @@ func openRecorded(t *testing.T, folder string) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			// Its name is none of the archive's: it removes from its own node what it did not register.
+			// Give the server a node name that the snapshot does not contain. An agent removes from
+			// its own node all instances that it did not register itself.
 			p := want.startServer(t, proctest.NewConfig(t, ""), bootstrapACLs, "-node="+restorer)
 			restore(t, p.Agent)
 			expectAnswers(t, p.Agent, want.Server, "", func(path string, body any) any { return withoutOwn(body, restorer) })
@@ -470,7 +475,7 @@ func expectAnswers(t *testing.T, p *proctest.Agent, want map[string]recordedAnsw
 	}
 	for path, w := range want {
 		if adjusted != nil && strings.HasPrefix(path, "/v1/agent/") {
-			continue // that is not in an archive
+			continue // a snapshot file does not contain this data
 		}
 		eventually(t, settleLimit, path+" answers as it did", func(ctx context.Context) error {
 			got, err := getAnswer(ctx, p, path)

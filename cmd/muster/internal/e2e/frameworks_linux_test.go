@@ -20,7 +20,9 @@ var frameworksFlag = flag.Bool("frameworks", false, "run Spring Cloud, Envoy and
 const (
 	// jvmStartLimit allows for three JVMs that start together on a busy machine.
 	jvmStartLimit = 5 * time.Minute
-	// settingLimit is well below the 55 seconds for which Spring watches each prefix.
+	// settingLimit is how long a Spring application may take to see a changed setting. It is well
+	// below the 55 seconds for which Spring's blocking query waits, so the change must have woken
+	// that query.
 	settingLimit = 20 * time.Second
 	// callPause is the pause between two calls of a client outside a sample.
 	callPause = 50 * time.Millisecond
@@ -31,7 +33,8 @@ type frameworks struct {
 	*proctest.Cluster
 	agent *proctest.Agent
 	xds   string
-	// springs and callers hold URLs by name. Each caller serves /web with a call to that service.
+	// springs and callers map the names of programs to their URLs. A program in callers responds to
+	// GET /web by calling the service web.
 	springs, callers map[string]string
 	running          map[string]*instance
 	loads            map[string]*canaryLoad
@@ -79,7 +82,8 @@ func startFrameworks(t *testing.T) *frameworks {
 	f.springs = map[string]string{"Boot 3.5": startSpring(t, "spring-boot-3", f.agent), "Boot 4": startSpring(t, "spring-boot-4", f.agent)}
 	f.callers = map[string]string{
 		"Boot 3.5": f.springs["Boot 3.5"], "Boot 4": f.springs["Boot 4"], "grpc-java": startGRPCJava(t, f.xds, f.agent.Token),
-		// Without a panic mode, Envoy fails requests whenever it has to check replaced hosts.
+		// Turn off Envoy's panic mode. Envoy then fails requests whenever it has to health-check
+		// replaced hosts, so the test notices such a replacement.
 		"Envoy": startEnvoy(t, f.xds, f.agent.Token, "type: EDS\n", "type: EDS\n      common_lb_config: {healthy_panic_threshold: {value: 0}}\n"),
 	}
 	for name, url := range f.callers {
@@ -250,7 +254,8 @@ func (f *frameworks) rejectRegistration(t *testing.T) {
 // loseServers checks that the programs keep working during an outage of the servers. The restarted
 // servers run until the test owner ends.
 func (f *frameworks) loseServers(t, owner *testing.T) {
-	// Each phase spans three lifetimes of Spring's cache, and as many runs of its health check.
+	// serve lets the programs run for 30 seconds. That spans three lifetimes of Spring's cache, and
+	// three runs of its health check.
 	serve := func() {
 		for tick, end := time.Tick(time.Second), time.Now().Add(30*time.Second); time.Now().Before(end); <-tick {
 			checks, err := f.agent.Client.Agent().Checks()

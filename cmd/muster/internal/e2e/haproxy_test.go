@@ -23,16 +23,17 @@ import (
 )
 
 const (
-	// followLimit is how long a load balancer may go on after a change as before,
-	// where nothing else runs. It is told, and not held against a busy machine, which
-	// has settleLimit.
+	// followLimit is how long a load balancer should take to pick up a change on an idle machine.
+	// The test only logs this goal, and waits for up to settleLimit.
 	followLimit = 5 * time.Second
-	// sampleRequests are sent to see how they are shared out.
+	// sampleRequests is the number of requests that measure how the load balancer distributes
+	// traffic.
 	sampleRequests = 1000
-	// shareTolerance is how far the share of an instance may be from what its
-	// weight says, as a part of that.
+	// shareTolerance is the allowed relative difference between an instance's measured share and
+	// the share that its weight implies.
 	shareTolerance = 0.03
-	// A probe is a small sample that costs little CPU time.
+	// probeRequests and probeTolerance are the size and the tolerance of a small sample that costs
+	// little CPU time.
 	probeRequests, probeTolerance = 100, 0.3
 )
 
@@ -76,8 +77,8 @@ func testHAProxy(t *testing.T, s *proctest.Config) {
 	})
 	agent.Kill(t)
 	proxy.keeps(t, weights{"middle": 3, "heavy": 6})
-	// An agent that starts again takes its instances for critical until their checks
-	// ran once, so requests may fail then.
+	// Requests may fail after this restart, because the agent treats its instances as critical
+	// until their checks have run once.
 	startServer(t, s)
 	proxy.reaches(t, weights{"middle": 3, "heavy": 6})
 }

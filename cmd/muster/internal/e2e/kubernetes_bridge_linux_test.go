@@ -81,7 +81,8 @@ func TestKubernetesBridge(t *testing.T) {
 		before, leader := westIndexes(expectExact(t)), f.Leader(t)
 		survivors := f.Followers(leader)
 		at = survivors[0]
-		// West's instances would hide a gap in east's, so each cluster must be in every answer.
+		// Require instances of both clusters in every DNS answer. Otherwise the instances of west
+		// would hide a moment in which those of east are missing.
 		defer observeKubeDNS(t, survivors, east.subnet, west.subnet)()
 		east.replaceOldest(t)
 		leader.Kill(t)
@@ -89,7 +90,8 @@ func TestKubernetesBridge(t *testing.T) {
 		east.replaceOldest(t)
 		expectExact(t)
 
-		// The bridge misses the replacement of all pods, and must list them again.
+		// Interrupt the bridge's watch while all pods are replaced and the history is compacted.
+		// The bridge must then list the pods again.
 		release, expired := proxy.interrupt(), proxy.expired.Load()
 		for range 3 {
 			east.replaceOldest(t)

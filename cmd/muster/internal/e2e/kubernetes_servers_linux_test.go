@@ -52,8 +52,14 @@ type kubeProbe struct {
 	TimeoutSeconds int
 }
 
-// The API server accepts the servers' manifest, and the command lines of its pods form a cluster that
-// survives new addresses.
+// TestKubernetesStatefulSet tests the servers' manifest without real pods. kube-apiserver must
+// accept it with strict validation, and its Pods must pass the restricted Pod Security Standard.
+//
+// The test then runs the containers' exact command lines as three processes, each as the image's
+// user, with its own network namespace and root directory. They must form a cluster, and keep their
+// data when they are killed and restarted with new addresses. With two servers stopped, the third
+// must pass its liveness probe, fail its readiness probe, and still answer the DNS queries that
+// CoreDNS forwards with the manual's rule.
 func TestKubernetesStatefulSet(t *testing.T) {
 	requireKubernetesFlag(t)
 	t.Parallel()
@@ -100,7 +106,9 @@ func TestKubernetesStatefulSet(t *testing.T) {
 	}
 }
 
-// checkKubeUpdate changes the pod template while one server is down, and follows the manual's procedure.
+// checkKubeUpdate changes the pod template while one server is down, and follows the manual's
+// procedure. The update itself must delete no Pod. When the Pods are evicted afterwards, they must
+// be replaced one at a time.
 func checkKubeUpdate(t *testing.T, k *kubeCluster) {
 	const (
 		set  = "/apis/apps/v1/namespaces/muster/statefulsets/muster"
@@ -231,7 +239,8 @@ func runKubePods(t *testing.T, pods []*kubePod) {
 	if !strings.Contains(strings.ReplaceAll(manifest, "#     ", ""), rule) {
 		t.Errorf("the manifest's comment lacks the manual's rule:\n%s", rule)
 	}
-	// A Service without endpoints refuses connections, as this closed port does.
+	// Replace the first address in the rule with a closed port. That imitates a Kubernetes Service
+	// without endpoints, which refuses connections.
 	runProgram(t, coreDNS, strings.NewReplacer("10.96.0.53", "127.0.0.1:1", "10.96.0.54", last.endpoint("dns-tcp")).Replace(rule), "-conf=")
 	eventually(t, settleLimit, "CoreDNS resolves the service without quorum", func(ctx context.Context) error {
 		got, err := kubeLookup(ctx, "127.0.0.1:53", kubeWebName)

@@ -52,7 +52,9 @@ func TestWritesDuringLeaderFailures(t *testing.T) {
 			}
 			awaitWrites := keepCreating(t, creators, &writes)
 			if round == 0 {
-				// A write names a log index that can be a second old. The record of recent writes must begin before it.
+				// Let the writers run for a while before the first failure. A write names a log
+				// index that can be a second old, and the servers' record of recent writes must
+				// begin before that index.
 				for range 12 {
 					awaitWrites()
 				}

@@ -52,7 +52,8 @@ func TestE2ELockSignals(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
-	// Under nohup, the jobs would inherit an ignored SIGHUP. A caught signal is reset instead.
+	// Under nohup, the jobs would inherit an ignored SIGHUP. Catch the signal here, because a child
+	// process gets the default action for a caught signal.
 	if signal.Ignored(syscall.SIGHUP) {
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}

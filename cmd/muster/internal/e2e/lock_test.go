@@ -105,7 +105,8 @@ func TestE2ELockIsLost(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
-	// begin runs a command until it is ended, and returns when that has begun.
+	// begin starts "muster lock" with a command that runs until it gets SIGTERM, and returns once
+	// that command is running.
 	begin := func(prefix string) (ended chan clitest.Result, mark string) {
 		mark = filepath.Join(t.TempDir(), "ended")
 		ended = make(chan clitest.Result, 1)

@@ -20,11 +20,12 @@ import (
 )
 
 const (
-	// readers is how many clients wait for one change.
+	// readers is the number of clients that wait for one change.
 	readers = 1000
-	// wakeRounds is how often they are woken at least, to have a median.
+	// wakeRounds is the minimum number of changes that are measured, so that there is a median.
 	wakeRounds = 9
-	// handOvers is how often a lock changes hands at least, each time beside one commit.
+	// handOvers is the minimum number of times that the lock passes to the other client. Each
+	// handover is compared with one plain write.
 	handOvers = 200
 )
 

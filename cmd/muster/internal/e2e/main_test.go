@@ -17,7 +17,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Most tests wait for other processes. The command line overrides this.
+	// Run ten tests in parallel, because most tests only wait for other processes. The flag
+	// -parallel overrides this default.
 	if err := flag.Set("test.parallel", "10"); err != nil {
 		panic(err)
 	}

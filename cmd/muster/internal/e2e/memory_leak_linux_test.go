@@ -50,7 +50,7 @@ func TestMemoryLimitLeakedConnections(t *testing.T) {
 				defer conn.Close()
 				_, _ = io.WriteString(conn, strings.ReplaceAll(request, "#", fmt.Sprint(i))) // the agent may have closed it
 			}
-			// A new connection is accepted after all the leaked ones.
+			// The agent must still accept a new connection after all the leaked ones.
 			fresh := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 			eventually(t, recoverLimit, "a TTL check can be registered", func(ctx context.Context) error {
 				r, _ := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+a.Address()+"/v1/agent/service/register",

@@ -39,8 +39,8 @@ func TestMemoryLimit(t *testing.T) {
 	t.Run("all protocols", testAllProtocols)
 	t.Run("stores in turn", testStoresInTurn)
 	routes := documentedRoutes(t)
-	// Accepted writes are data, which a server has to keep. Each route with a body therefore gets
-	// its own server, prepared by the examples before it.
+	// A server has to keep the data of every write that it accepts, which would use up its memory.
+	// Each route with a body therefore gets its own server, on which the earlier examples have run.
 	for i, route := range routes {
 		if route.example.body == "" {
 			continue

@@ -25,7 +25,8 @@ import (
 
 const (
 	teamsMemory = 256 << 20
-	// teamsDuration exceeds twice the TTL of the session, which is when it would expire.
+	// teamsDuration is how long the load lasts. It exceeds twice the session's TTL, after which a
+	// session without renewals would have expired.
 	teamsDuration = 22 * time.Second
 	teamsDNSDelay = 5 * time.Second
 )

@@ -172,7 +172,8 @@ func TestMovingKubernetesCRDs(t *testing.T) {
 		addWidget(i, "b")
 	}
 	for i := range count {
-		// Resource version 0 reads the watch cache, which is complete only if the type's watch still works.
+		// With resourceVersion=0, the API server reads from its watch cache. That cache is complete
+		// only if its etcd watch for the type still works.
 		eventually(t, settleLimit, widgets(i)+" lists both objects", func(ctx context.Context) error {
 			var list struct{ Items []json.RawMessage }
 			err := k.request(ctx, "GET", widgets(i)+"?resourceVersion=0", "", &list)

@@ -80,7 +80,8 @@ func TestMovingClickHouse(t *testing.T) {
 	insert(replicas[1], 0) // a duplicate, which only the imported hashes reveal
 	replicate()
 
-	// ClickHouse picks a server at random, so only a kill of each one is sure to break its connections.
+	// Kill each server in turn. ClickHouse picks a server at random, so killing only one might not
+	// break its connections.
 	leader := f.Leader(t)
 	for _, v := range append([]*proctest.Agent{leader}, f.Followers(leader)...) {
 		v.Kill(t)
@@ -242,7 +243,8 @@ zookeeper {
 	owners := checkOutcomes(addresses)
 	for i, program := range programs {
 		owners[i].expect("ephemeral /app/lock-"+program, "OK")
-		// ZooKeeper's ACL on the root allows this, but the token does not.
+		// The znode ACL of the root allows creating this node, but the client's Muster token does
+		// not.
 		owners[i].expect("create /elsewhere", "NOAUTH")
 		login(program, "unmapped", addresses).expect("get /", "NOAUTH")
 	}

@@ -35,8 +35,8 @@ const (
 	clientTimeout = time.Second
 	// lateWrite is the time into a partition after which a server pings the leader before it sends a write.
 	lateWrite = 1100 * time.Millisecond
-	// abandonGrace is how long an abandoned write may still take effect: the second for which an attempt lives, and
-	// another for a busy machine.
+	// abandonGrace is how long a write may still take effect after its client has given up. An
+	// attempt to write is valid for one second, and another second allows for a busy machine.
 	abandonGrace = 2 * time.Second
 	// heldTime is how long a server could hold a write: the default rpc_hold_timeout, and one more attempt.
 	heldTime = 9 * time.Second
@@ -87,7 +87,8 @@ func TestNetnsAbandonedWrites(t *testing.T) {
 	var isolated *proctest.Agent
 	for round := range *partitions {
 		kind, leader := partitionKinds[round%len(partitionKinds)], x.Leader(t)
-		// The previous server stays connected, so that any write that it still holds can arrive.
+		// Do not isolate the same follower twice in a row. The previously isolated server must stay
+		// connected, so that any write that it still holds can reach the leader.
 		if isolated = x.Followers(leader, isolated)[0]; kind.leader {
 			isolated = leader
 		}

@@ -21,7 +21,7 @@ var netnsTests = flag.Bool("netns", false, "run clusters in network namespaces u
 const (
 	// netnsLimit bounds each wait. Agents try to reach failed members only every half minute.
 	netnsLimit = 2 * time.Minute
-	// netnsOperations are enough to show that an agent makes progress.
+	// netnsOperations is the number of client operations that show that an agent makes progress.
 	netnsOperations = 10
 	// netnsFaultTime is the minimum duration of a fault.
 	netnsFaultTime = 2 * time.Second

@@ -123,7 +123,7 @@ func TestOutageLosesNoRequest(t *testing.T) {
 			requests.Add(1)
 		})
 	}
-	// Each phase lasts longer than the proxies keep a DNS answer.
+	// serve waits for 700 more requests. That takes longer than the proxies cache a DNS answer.
 	serve := func() {
 		want := requests.Load() + 700
 		eventually(t, recoverLimit, "requests are served", func(context.Context) error {
@@ -181,7 +181,7 @@ func TestOutageAtTheServers(t *testing.T) {
 			}
 		})
 	}
-	// Each phase lasts longer than HAProxy keeps a DNS answer.
+	// serve waits for 500 more requests. That takes longer than HAProxy caches a DNS answer.
 	serve := func() {
 		want := requests.Load() + 500
 		eventually(t, recoverLimit, "requests are served", func(context.Context) error {
@@ -197,7 +197,8 @@ func TestOutageAtTheServers(t *testing.T) {
 	destroyServers(t, f)
 	serve()
 
-	// The empty servers start first, which is the harder order. They neither answer nor start a cluster.
+	// Start the servers without data before the server that has the snapshot, which is the harder
+	// order. They must neither answer DNS queries nor form a cluster.
 	first := f.Servers[0]
 	for _, s := range f.Followers(first) {
 		s.Start(t)
@@ -269,7 +270,8 @@ func TestOutageKeepsPatronisRoles(t *testing.T) {
 	second.takeOver(t)
 	awaitRoles(second, first)
 
-	// A member that notices the outage demotes itself, and deregisters. That would hide wrong tags.
+	// Suspend the Patroni processes during the outage. A member that noticed the outage would
+	// demote itself and deregister, which would hide wrong tags in DNS.
 	signal := func(s syscall.Signal) {
 		for _, m := range []*postgresMember{first, second} {
 			if err := m.patroni.Process.Signal(s); err != nil {

@@ -64,7 +64,8 @@ func TestPackageDoctor(t *testing.T) {
 	app.run("muster kv put denied value")
 	expect("warning certificate app-1", "error service ssh", "error registration shop", "warning port app-1", "error audit app-1")
 
-	// The bridge's API server is a closed port on the leader's own host.
+	// Inject further faults: a Kubernetes bridge whose API server is a closed port on the leader's
+	// own host, and enough data to exceed a lowered memory limit.
 	workstation.must(t, `. cluster/cli.env
 		muster bridge set -format=kubernetes -kubernetes-host=https://127.0.0.1:1 -kubernetes-service-account-jwt=jwt \
 			-bridge-token-file=cluster/root.token pods

@@ -213,7 +213,8 @@ func (c *packageCluster) boot(t *testing.T, names ...string) {
 // run runs a bash script in the home directory of an unprivileged user who can use sudo. The script
 // stops at the first failing command.
 func (h *packageHost) run(script string) clitest.Result {
-	// Until systemd runs, the host may still see this system's own files.
+	// Refuse to run the script until systemd runs on the host. Before that, the host may still see
+	// the real files of this machine.
 	if program, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", h.pid)); string(program) != "systemd\n" {
 		return clitest.Result{Err: fmt.Sprintf("%s has not booted: its first process is %q (%v)", h.name, program, err), Code: -1}
 	}

@@ -68,7 +68,8 @@ func TestPackageOperations(t *testing.T) {
 		expect("grep -rlf before/agent.tokens/"+name+".token cluster || true", "")
 	}
 
-	// A host that has moved to another cluster is neither taken over nor stopped.
+	// If a host has moved to another cluster, "setup add" must not take it over, and "setup retire"
+	// must not stop its agent.
 	run("muster tls bootstrap -servers=x=10.0.0.2 -clients=app-2 other; muster setup push -force other app-2; ssh app-2 sudo systemctl enable muster")
 	refused("muster setup add cluster app-2", "another cluster")
 	expect("muster setup retire cluster app-2 >&2; ssh app-2 sudo systemctl is-enabled muster", "enabled")
@@ -90,7 +91,8 @@ func TestPackageOperations(t *testing.T) {
 	next() // replacing a token
 	c.checkTokenRotation(t)
 
-	// A dead server blocks what would be unsafe, and a new host can take its name.
+	// While a server is dead, the commands refuse operations that would be unsafe. A new host can
+	// then take the dead server's name.
 	dead := c.hosts["server-2"]
 	dead.must(t, "sudo systemctl stop ssh.socket muster; sudo find /var/lib/muster -mindepth 1 -delete")
 	refused("muster operator autopilot wait -http-addr=https://10.0.0.13:8501 -timeout=6s server-3", "not safe to stop server-3")
@@ -103,7 +105,8 @@ func TestPackageOperations(t *testing.T) {
 	run("muster setup add -server cluster server-2=10.0.0.12")
 	expect(voters, "server-2 true server-3 true server-4 true")
 
-	// The client agent did not merely answer from its cache.
+	// Check that the client agent can reach a leader, so that its earlier DNS answers did not come
+	// merely from its cache.
 	run("ssh server-4 sudo systemctl start muster-backup")
 	app.await(t, "curl -s localhost:8500/v1/agent/ready", "ready")
 	workstation.awaitNoFindings(t)
@@ -160,7 +163,8 @@ func (h *packageHost) dialUDP(t *testing.T, address string) (conn net.Conn) {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	// The thread must survive, because the hosts that it started would be killed with it.
+	// Stay on this thread, and return it to its own network namespace afterwards. The thread must
+	// not exit, because the hosts that it has started would be killed with it.
 	runtime.LockOSThread()
 	if err = unix.Setns(int(other.Fd()), unix.CLONE_NEWNET); err == nil {
 		conn, err = net.Dial("udp", address)

@@ -68,7 +68,8 @@ scp cluster/service.tokens/ssh.token app-1:`)
 	app.await(t, "dig @127.0.0.1 -p 8600 ssh.service.consul | grep -c -e EDE -e 10.0.0.21", "1\n")
 	workstation.await(t, ". cluster/cli.env; muster doctor | grep -e ERROR -e '\\[cache]' -e '^Datacenter' | cut -d, -f1", "Datacenter dc1: errors: 0\n")
 
-	// All tokens are replaced, and a restore brings them back. The bootstrap reset leads to their deletion.
+	// Replace all tokens, and then restore a snapshot, which brings the old tokens back. After a
+	// reset of the ACL bootstrap, "setup acl" must delete them again.
 	run("cp -r cluster replaced\n" + manualSample(t, "maintenance.md", "Replacing all tokens"))
 	run("for file in $(cd replaced; find . -name '*.token'); do if " + read + "replaced/$file; then exit 1; fi; done")
 	run("muster snapshot restore backup.snap")
@@ -79,7 +80,8 @@ for host in server-1 server-2 server-3; do ssh $host "echo $index | sudo tee /va
 muster setup acl cluster`)
 	workstation.refuses(t, read+"leaked/root.token", "403")
 
-	// If the directory has that token's secret again, only its rotation deletes it, together with the other revoked tokens.
+	// If the cluster directory holds the revoked management token's secret again, "setup acl" only
+	// warns. Rotating that token must delete it, together with the other revoked tokens.
 	run("muster snapshot restore backup.snap; cp leaked/root.token cluster")
 	run("muster setup acl cluster 2>&1 | grep 'root.token was revoked earlier' >&2; muster snapshot restore backup.snap")
 	run("muster setup rotate-token cluster root")

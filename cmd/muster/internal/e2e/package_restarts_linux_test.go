@@ -38,7 +38,8 @@ sudo systemctl start muster`
 // Scripts for the hosts of TestPackageRestarts.
 const (
 	restartUnit = "sudo systemctl restart muster"
-	// portStates prints whether the DNS and HTTP ports refuse, instead of responding or making their clients wait.
+	// portStates is a script whose output shows whether the DNS and HTTP ports refuse connections,
+	// instead of responding or making their clients wait.
 	portStates = `{ dig @127.0.0.1 +tries=1 +time=1 x.node.consul || true; } | grep -om1 'connection refused' || true
 		curl -s -m 1 -o /dev/null 127.0.0.1:8500/v1/agent/self || echo curl $?`
 	portsRefuse = "connection refused\ncurl 7\n"
@@ -48,7 +49,8 @@ const (
 	holdsLock = `curl -sf 127.0.0.1:8500/v1/kv/$HOSTNAME | jq --arg id "$(cat session)" '.[0].Session == $id'`
 )
 
-// restartsCluster has three servers and a client agent. Applications run on app and on server.
+// restartsCluster is a cluster of three servers and a client agent. Applications run on the client
+// agent's host, app, and on the host of one server.
 type restartsCluster struct {
 	*packageCluster
 	app, server *packageHost

@@ -20,20 +20,22 @@ func (c *packageCluster) checkTokenRotation(t *testing.T) {
 	run := func(script string) { t.Helper(); workstation.must(t, ". cluster/cli.env\n"+script) }
 	const read, rotate = "muster acl token read -self -token-file=", "muster setup rotate-token "
 
-	// The old token stays valid until its host has the new one.
+	// A broken configuration file makes the rotation fail on the host. The old token must stay
+	// valid until the host has the new one.
 	app.must(t, "echo typo | sudo tee /etc/muster.d/zz.hcl")
 	workstation.refuses(t, rotate+"cluster agent/app-1", "the old token was not deleted")
 	run(read + "before/agent.tokens/app-1.token")
 	app.must(t, "sudo rm /etc/muster.d/zz.hcl")
 	run(rotate + "cluster agent/app-1")
 
-	// Only -restore brings a deleted token back.
+	// "setup acl" creates a deleted token again only if it is given -restore.
 	revoke := "muster acl token delete -accessor-id=$(" + read + "cluster/backup.token | awk '/^AccessorID/ {print $2}')\n"
 	run(revoke + "muster acl policy delete -name=muster-backup; muster setup acl -service=shop cluster\n" + read + "cluster/service.tokens/shop.token")
 	workstation.refuses(t, read+"cluster/backup.token", "403")
 	run("muster setup acl -restore=backup cluster\n" + revoke + rotate + "cluster backup")
 
-	// Nor does a copy with the old secrets create them.
+	// A copy of the directory that still has the old secrets must not create the old tokens again
+	// either.
 	run("cp -r cluster copy; cp -r before/*.token* copy; muster setup acl copy\n" + rotate + "cluster root")
 	for _, name := range []string{"root", "dns", "backup", "agent.tokens/app-1", "service.tokens/ssh"} {
 		workstation.refuses(t, read+"before/"+name+".token", "403")

@@ -52,7 +52,7 @@ func (c *contestant) takeFor(b *testing.B, d time.Duration) (rate, cpu float64) 
 func compare(b *testing.B, muster, peer *contestant) {
 	b.Helper()
 	figures := map[string][]float64{}
-	muster.take(b) // what is done first costs more
+	muster.take(b) // warm up, because the first run costs more
 	peer.take(b)
 	for b.Loop() {
 		for range turns {

@@ -177,7 +177,8 @@ func testHandover(t *testing.T, server reloadable) {
 	before := modified()
 	for number := 1; number <= 4; number++ {
 		load(number)
-		// Once the agent has noticed a later crash, it has also seen the reload.
+		// Crash another listener, and wait until the agent has noticed that. The agent has then
+		// also seen the sockets after the reload.
 		witness, witnessPort, name := registerListener(t, agent, "1h")
 		expectPorts(t, agent, name, uint16(witnessPort))
 		witness.Kill(t)

@@ -29,7 +29,8 @@ const (
 	powerWriters  = 4
 	powerKeys     = 200 // of each writer, which overwrites them in turn
 	powerDiskSize = 512 << 20
-	// A cut follows the start of the writers within powerLoadTime, or that of the process within powerStartTime.
+	// The power is cut at a random time: within powerLoadTime after the writers start, or within
+	// powerStartTime after the process starts.
 	powerLoadTime, powerStartTime = 2 * time.Second, 300 * time.Millisecond
 )
 
@@ -46,7 +47,8 @@ func TestPowerCuts(t *testing.T) {
 		writers[i] = &powerWriter{prefix: fmt.Sprintf("w%d/", i), stored: map[string][]byte{}}
 	}
 	for cut := 1; cut <= *powerCuts; cut++ {
-		// A subtest reports the output of only the server that failed.
+		// Run each cut as a subtest, so that a failure prints the output of only the server process
+		// that failed.
 		ok := t.Run(fmt.Sprint("cut ", cut), func(t *testing.T) {
 			if cut%5 == 1 { // during the first start or a recovery
 				p := launch(t, s)

@@ -32,7 +32,7 @@ func manualSample(t *testing.T, page, program string) string {
 	t.Helper()
 	_, section, _ := strings.Cut(readPage(t, pagePath(t, page)), "## "+program+"\n")
 	_, sample, _ := strings.Cut(section, "```")
-	_, sample, _ = strings.Cut(sample, "\n") // behind the language
+	_, sample, _ = strings.Cut(sample, "\n") // skip the name of the block's language
 	sample, _, whole := strings.Cut(sample, "```")
 	if !whole {
 		t.Fatalf("the manual has no configuration for %s", program)

@@ -24,17 +24,20 @@ import (
 )
 
 const (
-	// sourceTop is the folder of the README, seen from here.
+	// sourceTop is the path of the repository's root, relative to this package.
 	sourceTop = "../../../.."
-	// tourLimit is how long one block of commands may take, and its output to come.
+	// tourLimit is how long one block of commands may take to run and to print its expected output.
 	tourLimit = time.Minute
-	// buildCommand builds bin/muster. Tests link the binary that they share instead.
+	// buildCommand is the manual's command that builds bin/muster. The tests skip it, and link to a
+	// binary that they share.
 	buildCommand = "go build -o bin/ ./cmd/muster"
-	// buildExample builds the gRPC example, which tests share likewise.
+	// buildExample is the manual's command that builds the gRPC example. The tests skip it too, and
+	// share one binary.
 	buildExample = "go build -o /tmp/muster-tour/example ./api/xds/example"
-	// devAgent begins the block that starts an agent in a terminal of its own.
+	// devAgent is the beginning of the block that starts an agent, which the reader runs in a
+	// separate terminal.
 	devAgent = "bin/muster agent -dev"
-	// filterPrefix begins the comment with a block's filter.
+	// filterPrefix is the beginning of the HTML comment that names the filter for a block's output.
 	filterPrefix = "<!-- test: "
 )
 
@@ -239,7 +242,8 @@ type tour struct {
 func newTour(t *testing.T) *tour {
 	t.Helper()
 	own, web := proctest.FreePorts(t), proctest.FreePorts(t)
-	// The agents of a cluster have the same ports, each at its own address.
+	// These flags give all agents of a cluster the same free ports. They do not collide, because
+	// each agent binds its own address.
 	inside := fmt.Sprintf(" -hcl='ports { http = %d https = %d dns = %d server = %d serf_lan = %d serf_wan = %d }' -bind=", own.HTTP, web.Server, own.DNS, own.Server, own.LAN, own.WAN)
 	scratch := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(scratch, "bin"), 0o700); err != nil {
@@ -252,7 +256,8 @@ func newTour(t *testing.T) *tour {
 		ports: own,
 		https: web.Server,
 		dir:   scratch + "/tour",
-		// The service's ports are put in order, because pages sort by them.
+		// Replace the page's paths and ports with those of this test. The two ports of the sample
+		// service keep their order, because some outputs are sorted by port.
 		replacer: strings.NewReplacer(
 			buildCommand, "true", buildExample, "true",
 			"bin/muster", scratch+"/bin/muster",
@@ -279,11 +284,12 @@ func newTour(t *testing.T) *tour {
 		t.Fatal(err)
 	}
 	go func() {
-		_ = tour.shell.Wait() // a shell that gives up is noticed by what it did not print
+		_ = tour.shell.Wait() // the missing output reveals a shell that exited early
 		close(tour.ended)
 	}()
 	t.Cleanup(func() {
-		// What the page has started outlives a shell in which a command failed.
+		// Kill the shell's whole process group. Otherwise, programs that the page has started would
+		// keep running after a failed command has ended the shell.
 		_ = sendSignal(t, -tour.shell.Process.Pid, syscall.SIGKILL)
 		_ = in.Close()
 		<-tour.ended
@@ -313,7 +319,8 @@ func (o *tour) run(t *testing.T, b block) {
 	commands, output := b.comparison(t)
 	want := o.translate(output)
 	eventually(t, tourLimit, fmt.Sprintf("the commands of line %d print what the page says", b.line), func(context.Context) error {
-		// What fails at first may succeed later, so it does not end the shell.
+		// Run the commands in a subshell, so that a failure does not end the page's shell. They may
+		// succeed on a later attempt.
 		said := len(o.err.String())
 		if got := o.give(t, b.line, "(\n"+commands+") || true\n"); got != want {
 			return fmt.Errorf("%s\nprints\n%s\nand not\n%s\nwith the errors\n%s", o.translate(commands), got, want, o.err.String()[said:])
@@ -344,7 +351,8 @@ func (o *tour) give(t *testing.T, line int, commands string) string {
 		}
 		return fmt.Errorf("standard error so far: %s", o.err)
 	})
-	// An answer without an end of line, as of curl, is followed by the prompt.
+	// Add a final newline if the output lacks one, as that of curl can, because the page's expected
+	// output ends in one.
 	if output != "" && !strings.HasSuffix(output, "\n") {
 		output += "\n"
 	}

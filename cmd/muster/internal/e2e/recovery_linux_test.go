@@ -57,7 +57,8 @@ func TestRecoveredPrimary(t *testing.T) {
 	f.awaitInUse(t, "beside-the-old", f.users)
 	expectDenied(t, leaked, f.users)
 
-	// Only agents of this version wait for their own servers.
+	// Restart only the agents of this version, because only they wait for the servers of their own
+	// cluster.
 	current := f.users[:2]
 	for _, a := range slices.Concat(f.users[2:], f.recovered.Servers, current) {
 		a.Kill(t)
@@ -77,7 +78,8 @@ func TestRecoveredPrimary(t *testing.T) {
 	f.awaitInUse(t, "restarted", current)
 	expectDenied(t, leaked, current)
 
-	// A former server of this version stops, although its data has no note of its last leader.
+	// Upgrade one of the former servers to this version. It must then stop, although its data has
+	// no record of its last leader.
 	for _, s := range quorum {
 		s.Kill(t)
 	}
@@ -97,7 +99,8 @@ const recoveryLimit = 3 * time.Minute
 type recoveryFederation struct {
 	old, recovered *proctest.Cluster
 	secondary      *proctest.Agent
-	// users are the secondary's server and the client agents.
+	// users holds the agents that use the primary datacenter's servers: the secondary datacenter's
+	// server, and the client agents.
 	users []*proctest.Agent
 }
 

@@ -58,7 +58,7 @@ func (r refusal) run(t *testing.T, s *proctest.Config) {
 	}
 	after := tree(t, s.Dir)
 	for name, was := range before {
-		if after[name] != was && filepath.Base(name) != "raft.db" { // which opening alone changes
+		if after[name] != was && filepath.Base(name) != "raft.db" { // merely opening this file changes it
 			t.Errorf("%s was %s, and is %q", name, was, after[name])
 		}
 	}
@@ -169,7 +169,7 @@ func TestRefusePortInUse(t *testing.T) {
 				prepare: func(*testing.T, *proctest.Config) []string { return nil },
 				want:    []string{test.setting, address, "in use"},
 			}.run(t, s)
-			// What was begun does not stand in the way of the next start.
+			// The failed start must leave nothing behind that prevents the next start.
 			if err := holder.Close(); err != nil {
 				t.Fatal(err)
 			}

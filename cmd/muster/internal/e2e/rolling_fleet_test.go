@@ -294,7 +294,8 @@ func TestE2ERollingDeploymentOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// The real commands run, but without waiting for clients.
+	// The script runs the real commands, but removes -wait from "muster drain", so that it does not
+	// wait for clients.
 	const script = `muster() { if [ "$1 $2" = "drain -wait=2m" ]; then shift 2; set -- drain "$@"; fi; command muster "$@"; }
 		set -- web host; . "$SCRIPTS/rolling-deploy.sh"`
 	expect := func(want ...string) {

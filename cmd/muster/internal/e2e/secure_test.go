@@ -148,7 +148,8 @@ func (c *secureCluster) refusesStrangers(t *testing.T) {
 				t.Errorf("port %d with %s: got %v, want a TLS alert", port, name, err)
 			}
 		}
-		// Neither port speaks first, so a timeout means that the connection was accepted.
+		// With a valid certificate, the read must time out. Neither port sends data first, so a
+		// timeout means that the connection was accepted.
 		if err := c.firstRead(port, c.file("app-1/tls/app-1.pem"), c.file("app-1/tls/app-1-key.pem"), time.Second); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("port %d rejects a certificate of the cluster: %v", port, err)
 		}
@@ -188,7 +189,7 @@ func (c *secureCluster) firstRead(port int, cert, key string, timeout time.Durat
 }
 
 func (c *secureCluster) connect(port int, host, cert, key string) (*tls.Conn, error) {
-	config := &tls.Config{InsecureSkipVerify: true} // who it is does not matter here
+	config := &tls.Config{InsecureSkipVerify: true} // the server's identity does not matter here
 	if cert != "" {
 		own, err := tls.LoadX509KeyPair(cert, key)
 		if err != nil {

@@ -84,7 +84,8 @@ type deployment struct {
 	reporting map[int]bool
 
 	mu sync.Mutex
-	// healthy says for each settled instance whether DNS must have it or must lack it.
+	// healthy says, by instance number, whether DNS must return the instance (true) or must omit it
+	// (false). Instances that are still changing have no entry.
 	healthy map[int]bool
 	// up holds the servers whose DNS is watched.
 	up []*proctest.Agent

@@ -25,10 +25,10 @@ const (
 	soakWorkers    = 8
 	soakKeys       = 4000 // in folders of soakFolder
 	soakFolder     = 100
-	soakValue      = 1024 // bytes, the largest
-	soakServices   = 40   // names
-	soakInstances  = 120  // of the agent's own
-	soakNodes      = 100  // that are not agents
+	soakValue      = 1024 // maximum size of a value in bytes
+	soakServices   = 40   // number of service names
+	soakInstances  = 120  // number of instances registered with the agent
+	soakNodes      = 100  // number of catalog nodes without an agent
 	soakPolled     = 8    // checks that connect to the agent itself
 	soakWaiters    = 64   // blocking queries at once
 	soakPatience   = 4 * time.Second

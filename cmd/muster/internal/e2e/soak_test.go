@@ -15,32 +15,32 @@ import (
 )
 
 var (
-	// soak is how long the agent is under load; without it the test is skipped.
+	// soak is how long the agent is under load. If it is zero, the test is skipped.
 	soak = flag.Duration("soak", 0, "how long TestSoak loads an agent")
-	// soakRate is moderate: a part of one core, so that an hour of it can run
-	// beside other work.
+	// soakRate is the number of requests per second. The default uses only a part of one core, so
+	// that an hour of load can run beside other work.
 	soakRate = flag.Int("soakrate", 300, "requests of TestSoak per second")
 )
 
 const (
-	// soakRound is how long the load runs between two samples, unless that were
-	// fewer than soakRounds.
+	// soakRound is how long the load runs between two samples. A short test uses a shorter time, so
+	// that it still has soakRounds rounds.
 	soakRound  = 30 * time.Second
 	soakRounds = 24
-	// soakWarmUp is the part of a soak in which caches and the history fill: the
-	// sixth after it is held against the last one.
+	// soakWarmUp is the fraction of the test during which the caches and the history fill up. The
+	// sixth of the test that follows it is compared with the last sixth.
 	soakWarmUp = 1.0 / 6
-	// soakGrowth is how far the median heap of the last part may be from that of
-	// the first.
+	// soakGrowth is the allowed relative difference between the median heap sizes of the two
+	// compared periods.
 	soakGrowth = 0.05
-	// soakSettle is how long what the load left under way may take to end.
+	// soakSettle is how long the agent may take to finish the work that the load has started.
 	soakSettle = 10 * time.Second
-	// soakLook is the pause between two looks at the number of goroutines, and
-	// soakLooks how many have to agree.
+	// soakLook is the pause between two counts of the agent's goroutines. soakLooks is how many
+	// counts in a row must be equal.
 	soakLook  = 100 * time.Millisecond
 	soakLooks = 5
-	// soakProfile bounds a profile in bytes, and soakProfiling the time that one
-	// takes: a collection on a machine that has other work to do.
+	// soakProfile is the maximum size of a profile in bytes. soakProfiling is the timeout for
+	// reading one, which includes a garbage collection on a busy machine.
 	soakProfile   = 64 << 20
 	soakProfiling = 2 * time.Minute
 )
@@ -124,7 +124,7 @@ type soakSample struct {
 
 const soakHeader = "     at    heap MiB    objects goroutines    RSS MiB      CPU s   requests"
 
-// String is a line of the table under [soakHeader].
+// String formats the sample as a row of the table whose heading is [soakHeader].
 func (s soakSample) String() string {
 	return fmt.Sprintf("%7s %11.2f %10d %10d %10.1f %10.1f %10d",
 		s.at.Round(time.Second), mib(s.heap), s.objects, s.goroutines, mib(s.resident), s.cpu.Seconds(), s.requests)
@@ -136,7 +136,7 @@ func (l *soakLoad) sample(t *testing.T, at time.Duration) soakSample {
 	t.Helper()
 	l.rest(t)
 	s := soakSample{at: at, requests: l.total(), goroutines: l.settled(t)}
-	l.profile(t, "heap?gc=1&debug=1") // pools let go of what they hold at the second collection
+	l.profile(t, "heap?gc=1&debug=1") // a sync.Pool is emptied only by the second collection
 	text := l.profile(t, "heap?gc=1&debug=1")
 	s.heap, s.objects = profileField(t, text, "# HeapAlloc = "), profileField(t, text, "# HeapObjects = ")
 	usage := usageOf(t, l.process.Pid())

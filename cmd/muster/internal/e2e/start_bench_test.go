@@ -27,13 +27,13 @@ const (
 	loadedInstances = 20_000 // over all services
 	loadedNodes     = 2000
 	loadClients     = 64
-	// loadLimit bounds the loading, and startLimit each start.
+	// loadLimit is the timeout for filling the server with data, and startLimit is the timeout of
+	// each start.
 	loadLimit  = 5 * time.Minute
 	startLimit = time.Minute
-	// lookInterval is the pause between two looks at a starting agent.
+	// lookInterval is the pause between two requests to a starting agent.
 	lookInterval = time.Millisecond
-	// quietTime is how long an agent is left alone before its memory is looked
-	// at.
+	// quietTime is how long an agent stays idle before its memory is measured.
 	quietTime = 5 * time.Second
 )
 

@@ -74,7 +74,9 @@ func hostFillsItsDisk(x *faultyCluster) {
 
 func hostDies(x *faultyCluster) { x.host.Kill(x.t) }
 
-// hostGetsMany sends 100 requests, in which NUMBER counts up and DATA is 400 kB of text. The later ones may be refused.
+// hostGetsMany sends 100 requests to the faulty host's agent. In each, NUMBER is replaced with a
+// counter, and DATA with 400 kB of text. Errors are ignored, because the agent may refuse the later
+// requests.
 func hostGetsMany(request, body string) planting {
 	return func(x *faultyCluster) {
 		for i := range 100 {

@@ -44,7 +44,9 @@ func listenAsSupervisor(t *testing.T, watchdog string) (env []string, next func(
 func TestE2ESupervised(t *testing.T) {
 	t.Parallel()
 	env, next := listenAsSupervisor(t, "200000")
-	// await skips signs of life, requests for time on a busy machine, and sockets to store, which must follow readiness.
+	// await waits for a notification. It skips watchdog keep-alives, requests for a longer start
+	// timeout, and messages that store sockets. The latter must not arrive before the agent is
+	// ready.
 	ready := false
 	await := func(want string) {
 		t.Helper()

@@ -182,7 +182,8 @@ func traceSystemCalls(t *testing.T, p *proctest.Agent) (stop func() string) {
 			_ = command.Wait()
 			t.Skipf("strace may not watch here: %s", line)
 		}
-		// "Process 1 attached with 7 threads" comes once it has them all.
+		// strace prints a line such as "Process 1 attached with 7 threads" once it has attached to
+		// all threads.
 		if strings.Contains(line, " attached") {
 			break
 		}
@@ -207,7 +208,7 @@ func traceSystemCalls(t *testing.T, p *proctest.Agent) (stop func() string) {
 type systemCall struct {
 	name          string
 	file          string // a path, or the two ends of a connection
-	text          string // everything else about it
+	text          string // the remaining text of the call in the trace
 	result        string
 	begins, comes int
 }
@@ -241,7 +242,7 @@ func parseTrace(trace string) []*systemCall {
 			call.file = fileName(rest)
 			if text, unfinished := strings.CutSuffix(call.text, "<unfinished ...>"); unfinished {
 				call.text = text
-				call.comes = len(trace) // never, as far as is known
+				call.comes = len(trace) // the call did not return within the trace
 				open[thread] = call
 				continue
 			}

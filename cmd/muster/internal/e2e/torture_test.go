@@ -38,15 +38,15 @@ func numberFrom(variable string) uint64 {
 }
 
 const (
-	// tortureFull is how often the agent is killed where -torture is given,
-	// tortureSome where it is not, and tortureShort in the short form.
+	// These are the numbers of times that the agent is killed: tortureFull with -torture,
+	// tortureShort with -short, and otherwise tortureSome.
 	tortureFull, tortureSome, tortureShort = 30, 12, 6
-	// tortureInFlight is how many writes at least are under way when it is.
+	// tortureInFlight is the number of writes that should be in progress when the agent is killed.
 	tortureInFlight = 8
-	// tortureLife is the longest time that writers have before a kill.
+	// tortureLife is the longest time for which the writers run before the agent is killed.
 	tortureLife = 500 * time.Millisecond
-	// snapshotLimit is how long to wait for a snapshot to begin, which under
-	// writes happens many times in a second.
+	// snapshotLimit is how long to wait for a snapshot to begin. While the writers run, that
+	// normally happens many times per second.
 	snapshotLimit = 30 * time.Second
 )
 
@@ -59,7 +59,8 @@ const (
 	inReplay          // before the agent leads again after a kill
 )
 
-// round is how an agent is set up and when it is killed.
+// round describes one run of the agent: its snapshot settings, and the moment at which it is
+// killed.
 type round struct {
 	moment moment
 	busy   bool // it takes snapshots all the time
@@ -136,7 +137,7 @@ type victim struct {
 	kills     int
 	inside    int // kills during a snapshot or a log replay
 	early     int // kills right after a start, before there could be writes
-	fewest    int // writes under way at a kill
+	fewest    int // fewest writes in progress at any kill
 }
 
 // round starts the agent, checks its data, and kills it at the moment that r specifies.
@@ -258,7 +259,7 @@ func (v *victim) startWriters(t *testing.T, p *proctest.Agent) *writing {
 					if _, answered := err.(api.StatusError); answered {
 						t.Errorf("%s: %v", one.name(), err)
 					}
-					return // killed, so this one may have happened or not
+					return // the agent was killed, so the write's outcome is unknown
 				}
 			}
 		})

@@ -25,7 +25,7 @@ const (
 	kindChain  = "chains"  // steps of check-and-set
 	kindLocal  = "local"   // instances registered at the agent
 	kindRemote = "remote"  // nodes with an instance, registered in the catalog
-	metaName   = "version" // of the metadata that holds the version
+	metaName   = "version" // the metadata key that holds the version
 )
 
 // writer sends writes to the agent, and records which data the agent must have as a result.
@@ -382,7 +382,7 @@ func instanceVersions(p *proctest.Agent, service string) (map[string]int, error)
 		parts := 0
 		for _, c := range e.Checks {
 			if c.ServiceID == "" {
-				continue // the node's own
+				continue // skip the checks of the node itself
 			}
 			parts++
 			if c.Notes != version {

@@ -45,8 +45,8 @@ func usageOf(t testing.TB, pid int) usage {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The name, in parentheses, may have spaces; user and system time are the
-	// 14th and 15th field, so the 11th and 12th after it.
+	// Skip the process name, which is in parentheses and may contain spaces. The user time and the
+	// system time are fields 14 and 15 of the file.
 	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
 	ticks := 0
 	for _, field := range fields[11:13] {

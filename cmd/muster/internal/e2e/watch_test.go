@@ -56,7 +56,8 @@ watches = [
 			t.Fatalf("%v: %s", args, got.Err)
 		}
 	}
-	// values are those that a program was told, in order.
+	// values returns the values that a watch handler has received and written to the named file, in
+	// order.
 	values := func(name string) string {
 		text, _ := os.ReadFile(path(name))
 		var all []string
@@ -115,7 +116,8 @@ watches = [
 	if code := command.Stop(t, syscall.SIGTERM); code != 0 {
 		t.Errorf("the command exited with code %d", code)
 	}
-	// Each reason is told once, and that it is over.
+	// The command must print each reason for a failure only once, and finally report that the watch
+	// has resumed.
 	lines := slices.Collect(strings.Lines(says()))
 	if once := slices.Compact(slices.Clone(lines)); len(once) != len(lines) || lines[len(lines)-1] != "Watch resumed.\n" {
 		t.Errorf("the command says %q", lines)

@@ -72,6 +72,6 @@ func TestE2EWhy(t *testing.T) {
 	expectPorts(t, p, name)
 	says(why(1, "web"), "web: no instances remain registered.\n", "web-8080 on n1 (127.0.0.1:8080): ", "removed, by 127.0.0.1:", "(PUT /v1/agent/service/deregister/)")
 
-	// The servers are a service too.
+	// The command also explains the service "consul", under which the servers register themselves.
 	says(why(0, "consul"), "consul: the only instance is available.\n")
 }

@@ -64,7 +64,8 @@ func followCanary(t *testing.T, client *exec.Cmd) {
 		return err
 	})
 
-	// gRPC's C core applies https_proxy to the name of the service.
+	// Set no_grpc_proxy, because gRPC's C core would otherwise apply https_proxy to the name of the
+	// service.
 	client.Env = append(os.Environ(), "no_grpc_proxy=web,127.0.0.1", fmt.Sprintf(`GRPC_XDS_BOOTSTRAP_CONFIG={"node": {"id": "test", "locality": {}},
 		"xds_servers": [{"server_uri": %q, "channel_creds": [{"type": "insecure"}], "server_features": ["xds_v3"]}]}`, address))
 	calls := startCalls(t, client, canary.String())

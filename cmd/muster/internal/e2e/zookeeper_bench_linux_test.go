@@ -16,7 +16,7 @@ const (
 	znodeBytes = 256
 	// pipelineDepth is how many requests the pipelining client has in flight, at most.
 	pipelineDepth = 256
-	// A row is the median of zooKeeperTurns pairs of measurements.
+	// Each reported result is the median of zooKeeperTurns pairs of measurements.
 	zooKeeperTurns    = 5
 	zooKeeperTurnTime = 350 * time.Millisecond
 	// jvmWarmUp is the time under load that each JVM gets to compile its hot paths.

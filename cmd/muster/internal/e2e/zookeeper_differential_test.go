@@ -21,11 +21,14 @@ var (
 )
 
 const (
-	// requestsPerSeed keeps the reproduction of a difference short.
+	// requestsPerSeed is the number of requests that are generated from one random seed. It is
+	// small, so that a difference is quick to reproduce.
 	requestsPerSeed = 1000
-	// concurrentSeeds run at once, so that their writes share log entries.
+	// concurrentSeeds is the number of comparisons that run at once, so that their writes share log
+	// entries.
 	concurrentSeeds = 40
-	// seedInterval keeps a fast machine below Muster's limit on connections that one address drops.
+	// seedInterval is the minimum time between the starts of two comparisons. It keeps a fast
+	// machine below Muster's limit on the connections that one address may drop.
 	seedInterval = time.Second / 8
 )
 

@@ -149,7 +149,8 @@ func TestZooKeeperBridgeFromCurator(t *testing.T) {
 	run("spring  curator  /services  1          0        active", "bridge", "list")
 	fmt.Fprintln(status, "OUT_OF_SERVICE")
 	resolve("[]")
-	// Curator deletes the znode and creates it again, and DNS is already empty in between.
+	// Wait for the explanation, although DNS is already empty. To change the status, Curator
+	// deletes the znode and creates it again, and DNS also omits the instance in between.
 	eventually(t, recoverLimit, "the instance is listed as unhealthy", func(context.Context) error {
 		if got := muster(t, server, "why", "shop-orders"); !strings.Contains(got.Out, "bridge spring removes it") {
 			return fmt.Errorf("got %+v", got)
