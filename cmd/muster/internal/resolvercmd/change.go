@@ -22,9 +22,14 @@ func (c change) needed() bool { return c.from != c.to || c.pending }
 
 // marker returns the path of a file that exists from before the change is written until it is
 // activated. The marker is in /run, because a reboot activates the change and also empties /run.
+//
+// Suppose that -undo is killed just after it has rewritten Docker's configuration. Docker then
+// still uses the DNS listener for containers, although its configuration no longer says so. The
+// marker tells the next run to restart Docker before it removes that listener.
 func (c change) marker() string { return "/run/muster-pending-" + path.Base(c.path) }
 
-// load reads the current state of the file.
+// load reads the file's current content into c.from, and sets c.pending if an interrupted run has
+// left its marker.
 func (c *change) load(h host) error {
 	content, err := h.read(c.path)
 	marker, markerErr := h.read(c.marker())

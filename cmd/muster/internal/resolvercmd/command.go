@@ -1,5 +1,27 @@
 // Package resolvercmd implements "muster setup resolver", which configures systemd-resolved to
-// forward queries for the agent's DNS domain to the agent.
+// forward queries for the agent's DNS domain to the agent. All other names must keep resolving
+// while the agent is down.
+//
+// systemd-resolved selects DNS servers by domain only per network interface, and treats all global
+// DNS= servers as equivalent. If the agent were a global server, as in configs/resolved.conf, it
+// would also receive every query that matches no other routing domain, whatever Domains= says. The
+// command therefore installs muster-resolver.service, which creates the dummy interface muster0.
+// The agent is that interface's only DNS server, and the agent's domain is its only routing domain.
+// The unit needs neither a particular network manager nor a running agent.
+//
+// With -docker, the command also makes systemd-resolved listen on the address of muster0, and sets
+// that address as the DNS server in Docker's configuration. Docker must then be restarted, which
+// stops its containers, so the command requires -restart-docker while any container runs.
+//
+// Docker must never be configured with an address where nothing listens. The command therefore
+// activates each file before it writes the next: first the unit, then the listener, and Docker's
+// configuration only after names resolve. -undo uses the reverse order. A failed or interrupted
+// installation is reverted. A failed -undo only stops, because each of its intermediate states is
+// safe.
+//
+// A loopback address as an interface's DNS server is reliable from systemd 252.3, which has the fix
+// https://github.com/systemd/systemd/pull/25438. The setting DNSStubListenerExtra=, which creates
+// the listener for containers, requires systemd 247.
 package resolvercmd
 
 import (

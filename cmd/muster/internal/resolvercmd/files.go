@@ -15,6 +15,9 @@ const (
 
 	// linkAddress is the address of the interface muster0. It is in a range that is never routed (RFC 5737)
 	// and that an agent never advertises by default, unlike private and link-local addresses.
+	//
+	// The interface needs an address, because systemd-resolved ignores an interface without one.
+	// Containers can reach this address from any bridge network, whatever that network's subnet is.
 	linkAddress = "198.51.100.53"
 
 	header   = "# Written by \"muster setup resolver\". Remove it with \"muster setup resolver -undo\".\n"

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Docker's snap has its own configuration file and unit.
+// Docker's snap has its own configuration file and systemd unit. The command does not edit that
+// file, because "snap set" can overwrite changes to it.
 const (
 	snapPath = "/var/snap/docker/current/config/daemon.json"
 	snapUnit = "snap.docker.dockerd"
