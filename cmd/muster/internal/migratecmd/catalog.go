@@ -51,8 +51,9 @@ func (p *plan) compareCatalog(from, to *side) {
 		h, here, there := from.hosts[name], from.members[name], to.members[name]
 		switch {
 		case from.marked(h):
-			// Do not copy a copy back. The label also remains for a short time after the node's
-			// agent has joined.
+			// Skip a node that is labeled as a copy from the other cluster, so that it is not
+			// copied back. The label also remains for a short time after the node's agent has
+			// joined this cluster.
 		case here.dead() && there.live(): // the host has moved; it is copied in the other direction
 		case here.live() && there.dead():
 			p.prune = append(p.prune, deadMember{to.client, there.Name})

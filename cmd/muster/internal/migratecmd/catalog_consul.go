@@ -61,7 +61,8 @@ func (c *consulCheck) row() health.Check {
 
 // instanceCache holds Consul's service instances, with the index of the service list at which they
 // were read. Check updates are far more frequent than instance changes and do not raise that index,
-// so the cache usually stays valid.
+// so the cache usually stays valid. A change of a check's status then costs only three catalog
+// requests.
 type instanceCache struct {
 	index     uint64
 	instances []*catalog.Service
@@ -109,7 +110,9 @@ func (s *side) readCatalog(ctx context.Context, cache *instanceCache) error {
 	return nil
 }
 
-// readInstances returns the instances of services, and adds their nodes and checks to s.hosts.
+// readInstances returns the instances of services, and adds their nodes and checks to s.hosts. It
+// reads health/service, because that is the only route that returns instances atomically with their
+// checks.
 func (s *side) readInstances(ctx context.Context, services []string) (instances []*catalog.Service, err error) {
 	var mu sync.Mutex
 	err = inParallel(ctx, len(services), func(ctx context.Context, i int) error {
@@ -159,7 +162,8 @@ func (p *pass) writeToConsul(ctx context.Context) error {
 		return nil
 	}
 	// Read Consul's members again, because an agent may have joined during the import. Consul has
-	// no conditional registration, so a copy would overwrite that agent's node.
+	// no conditional registration, so a copy would overwrite that agent's node. If an agent joins
+	// between this read and the write, its next anti-entropy sync repairs its node.
 	now, err := p.consul.readCluster(ctx)
 	if err == nil {
 		err = now.checkSame(p.source.servers)

@@ -38,7 +38,7 @@ func (c *client) String() string {
 	return "Muster"
 }
 
-// refusal is an error that a retry does not resolve.
+// refusal is an error that retrying will not resolve, so the operator has to act.
 type refusal string
 
 func (r refusal) Error() string { return string(r) }
@@ -96,8 +96,11 @@ func indexOf(header http.Header) uint64 {
 	return index
 }
 
-// do sends a request and decodes the response into out, unless that is nil. An incomplete or
-// filtered response is an error.
+// do sends a request and decodes the response into out, unless that is nil.
+//
+// Every sign of an incomplete response is an error, because the command would delete the missing
+// objects from Muster. The signs are a header that reports ACL filtering, truncated JSON, and a 404
+// response without an index.
 func (c *client) do(ctx context.Context, method, route string, body []byte, out any, wait time.Duration) (http.Header, error) {
 	path, query, _ := strings.Cut("/v1/"+route, "?")
 	parameters, err := url.ParseQuery(query)

@@ -19,6 +19,9 @@ const dnsTokenFix = `create a token in Consul with the templated policy builtin/
 //
 // A DNS token that can read no instance is reported as a conflict. A token that hides only some
 // instances may be intended, and causes a warning.
+//
+// The command cannot compare the DNS tokens of the two clusters, because Consul's HTTP API does not
+// show what Consul's DNS token can read. The check costs one request per service, and runs once.
 func (p *pass) checkDNS(ctx context.Context) error {
 	var ours, theirs agentSelf
 	if _, err := p.muster.get(ctx, "agent/self", &ours); err != nil || len(ours.DebugConfig.DNSAddrs) == 0 {

@@ -93,7 +93,8 @@ func (f *follower) print(p *pass, always bool) {
 	var lines []line
 	current := map[line]parts{}
 	for l, among := range f.printed {
-		// Remember the line, because it may concern a kind of data that this pass did not read.
+		// Keep remembering an earlier output line if it may concern a kind of data that this pass
+		// did not read. Otherwise a later pass would print the line again.
 		if among&^p.parts != 0 {
 			current[l] = among &^ p.parts
 		}

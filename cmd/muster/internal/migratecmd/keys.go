@@ -88,7 +88,7 @@ func (p *pass) compareKeys() {
 	})
 }
 
-// locks lists the locked keys below a prefix.
+// locks returns a conflict for each key below prefix that a session has locked in this cluster.
 func (s *side) locks(prefix string) (locked []line) {
 	for _, e := range s.keys {
 		if e.Session != "" && strings.HasPrefix(e.Key, prefix) {

@@ -72,7 +72,8 @@ func TestHandoverAndUndo(t *testing.T) {
 	p.expect("", 0)
 	call(t, source, "PUT kv/app/a 2", 200)
 
-	// A pass that read the old value tries to import it just before the ownership changes.
+	// Simulate a concurrent pass that has read the key's old value, and tries to import it just
+	// before Muster becomes the owner.
 	var steps, late atomic.Int32
 	racing := intercept(t, target, func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodPut && r.URL.Path == "/v1/"+routeStep && steps.Add(1) > 1 {

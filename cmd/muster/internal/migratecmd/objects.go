@@ -40,8 +40,8 @@ func (o *object) equal(other *object) bool {
 	return err == nil && bytes.Equal(ours, theirs)
 }
 
-// objectSet holds the ACL objects and prepared queries of one cluster. In all, each object comes
-// after the objects that it links to.
+// objectSet holds the ACL objects and prepared queries of one cluster. In the list all, each object
+// comes after the objects that it links to.
 type objectSet struct {
 	all      []*object
 	byID     map[migration.Object]*object

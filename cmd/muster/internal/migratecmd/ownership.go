@@ -98,7 +98,9 @@ func (p *pass) takeOver(ctx context.Context) error {
 }
 
 // checkTakeOver returns an error if Consul still uses the data that Muster is about to own, or if
-// some of that data cannot be copied.
+// some of that data cannot be copied. For -finish, that includes any live Consul client agent, and
+// any instance on a live Consul server, because -finish deletes the nodes that were copied from
+// Consul's agents.
 func (p *pass) checkTakeOver() error {
 	obstacles := p.source.locks(p.handover)
 	for _, l := range p.rejected {

@@ -232,7 +232,10 @@ func (p *pass) readTarget(ctx context.Context) error {
 	return err
 }
 
-// compare reads Muster's data and builds the plan.
+// compare reads Muster's data, compares it with Consul's, and builds the plan of the writes.
+//
+// Muster's rows come from a dedicated export route, because traffic policies alter the responses of
+// the health routes. Keys come from the normal KV route, which streams its response.
 func (p *pass) compare(ctx context.Context) error {
 	if p.parts == 0 {
 		return nil
@@ -284,7 +287,8 @@ func (p *pass) checkFirstPass() error {
 	return refuseFor("cannot begin the migration", slices.Concat(p.rejected, p.clashes))
 }
 
-// step sends a step in the current epoch and keeps the new status.
+// step asks Muster to advance the migration by one step, such as a handover, and stores the
+// resulting status in p.status. The request carries the epoch of the status that p last read.
 func (p *pass) step(ctx context.Context, step migration.Step) error {
 	step.Epoch = p.status.Epoch
 	step.Source = migration.Source{Servers: p.source.servers, Index: max(p.source.index(), p.status.Source.Index)}
@@ -292,7 +296,9 @@ func (p *pass) step(ctx context.Context, step migration.Step) error {
 }
 
 // apply executes the plan. If there are no differences, it normally sends only a heartbeat, which
-// adds nothing to Muster's Raft log.
+// adds nothing to Muster's Raft log. Operators alert on the status field LastPass, so that time
+// must advance even if nothing changes. The leader keeps the heartbeat's time only in memory. After
+// an election, LastPass therefore shows the last logged pass until the next heartbeat arrives.
 func (p *pass) apply(ctx context.Context) error {
 	if p.status.Phase == migration.None {
 		if err := p.step(ctx, migration.Step{Action: migration.Begin, Index: max(p.source.index(), p.raftIndex)}); err != nil {

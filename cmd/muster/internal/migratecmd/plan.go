@@ -23,7 +23,8 @@ const (
 	conflict verb = "conflict"
 )
 
-// line is one line of output. It never contains a secret or a value.
+// line is one line of the command's output about an object. It never contains a secret or a stored
+// value.
 type line struct {
 	verb             verb
 	kind, name, note string
@@ -58,7 +59,8 @@ func printLines(w io.Writer, lines []line) {
 	_ = out.Flush() // the CLI reports failed writes
 }
 
-// refuseFor returns a refusal that names the objects of lines, or nil if there are none.
+// refuseFor returns a [refusal] that begins with the text what, and names the objects in lines. It
+// returns nil if lines is empty.
 func refuseFor(what string, lines []line) error {
 	if len(lines) == 0 {
 		return nil
@@ -78,10 +80,10 @@ func formatSubjects(lines []line) (text string) {
 	return text
 }
 
-// edit adds one write to a batch.
+// edit is one planned write to Muster. Calling it adds the write to a batch.
 type edit func(*migration.Import)
 
-// check validates the write as the servers will.
+// check returns the error with which Muster's servers would reject the write, or nil.
 func (e edit) check() error {
 	var batch migration.Import
 	e(&batch)

@@ -13,7 +13,8 @@ const configKinds = `api-gateway control-plane-request-limit exported-services f
 	ingress-gateway inline-certificate jwt-provider mesh proxy-defaults sameness-group service-defaults
 	service-intentions service-resolver service-router service-splitter tcp-route terminating-gateway`
 
-// readSkipped lists the data of Consul that no pass copies.
+// readSkipped lists in s.skipped the data that the migration never copies from Consul: sessions,
+// config entries, the Autopilot configuration and peerings.
 func (s *side) readSkipped(ctx context.Context) error {
 	var sessions []struct{ ID, Node string }
 	if _, err := s.client.get(ctx, "session/list", &sessions); err != nil {
