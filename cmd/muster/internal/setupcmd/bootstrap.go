@@ -102,8 +102,8 @@ func (r *tlsBootstrapRunner) Run(streams cli.Streams, args []string) error {
 	ca, err := files.CA()
 	isNew := errors.Is(err, fs.ErrNotExist)
 	if isNew {
-		// If only one of the CA's two files is missing, the existing file is not overwritten:
-		// saving the new CA fails below.
+		// Create a new CA. If only one of the old CA's two files is missing, the other file is
+		// still safe, because saving the new CA below fails instead of overwriting it.
 		ca, err = issue.NewAuthority(issue.AuthorityOptions{Domain: r.domain})
 	}
 	if err != nil {
@@ -154,7 +154,8 @@ func newAgents(streams cli.Streams, dir string, ca *issue.Authority, requests ma
 	return agents, nil
 }
 
-// saveAll writes the directories of new agents and their shared files.
+// saveAll writes the directories of the new agents, and the files that all agents share, such as
+// the gossip key.
 func (r *tlsBootstrapRunner) saveAll(streams cli.Streams, dir string, agents []newAgent, ca *issue.Authority, isNew bool) error {
 	key, err := gossipKeyOf(filepath.Join(dir, gossipKeyFile))
 	if err != nil {

@@ -64,7 +64,8 @@ func TestTLSBootstrap(t *testing.T) {
 			t.Errorf("the certificate of %s is for %s, want %s", name, got, addresses)
 		}
 	}
-	// Each agent has a token of its own, and only servers know those of the others.
+	// With -acl, each agent gets its own token. Only the servers' files also contain the tokens of
+	// the other agents.
 	line("-acl", "-servers=S1").Check(t, clitest.Want{Err: `"S1" must be in lower case with -acl`, Code: 1})
 	if got := line("-acl", "-servers=s1", "-clients=c1"); got.Code != 0 || !strings.Contains(got.Out, "muster acl token create -node-identity=c1:dc1 -secret=@"+filepath.Join(dir, "agent.tokens", "c1.token")) {
 		t.Errorf("with -acl: exit code %d, %s%s", got.Code, got.Out, got.Err)

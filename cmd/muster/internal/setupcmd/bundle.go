@@ -9,7 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/charset"
 )
 
-// bundle is the certificates of a CA file, each in canonical PEM.
+// bundle holds the certificates of a CA file, each as canonical PEM text.
 type bundle []string
 
 func parseBundle(text []byte) (b bundle) {

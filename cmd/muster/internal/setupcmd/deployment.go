@@ -22,7 +22,8 @@ const (
 	memberFailed = 4
 )
 
-// deployment is the output directory of "tls bootstrap" with server addresses.
+// deployment is an opened cluster directory: the output of "tls bootstrap" if that command was
+// given the servers' addresses.
 type deployment struct {
 	*cluster
 	dir    string
@@ -66,7 +67,8 @@ func without(names []string, omitted ...string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(omitted, name) })
 }
 
-// units returns the systemd units of an agent.
+// units returns the names of the systemd units that run on the named agent's host, separated by
+// spaces.
 func (d *deployment) units(name string) string {
 	if d.isServer(name) {
 		return "muster muster-backup.timer"

@@ -23,6 +23,9 @@ const (
 
 // history lists the revisions of a cluster directory, oldest first. Each revision is a digest of
 // all agents' files. The history is empty for files generated before release 0.6.
+//
+// A host keeps the history that it last received, and accepts only files whose history continues
+// it.
 type history []string
 
 func readHistory(path string) (history, error) {
@@ -35,7 +38,8 @@ func (h history) includes(other history) bool {
 	return len(h) >= len(other) && slices.Equal(h[:len(other)], other)
 }
 
-// related reports whether two histories come from copies of one directory.
+// related reports whether two histories come from copies of one cluster directory, which is the
+// case if they begin with the same revision.
 func (h history) related(other history) bool {
 	return len(h) > 0 && len(other) > 0 && h[0] == other[0]
 }
@@ -50,7 +54,9 @@ func (h history) save(path string) error {
 	return files.Replace(path, unfinishedFile, []byte(strings.Join(h, "\n")+"\n"), 0o600)
 }
 
-// recordRevision adds a revision if the agents' files have changed. A directory without server addresses has no history.
+// recordRevision appends a revision to the history of the cluster directory dir if the agents'
+// files have changed. It does nothing for a directory without server addresses, which has no
+// history.
 func recordRevision(dir string) error {
 	d, err := openDeployment(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -66,6 +66,9 @@ func (r *setupHostRunner) withAdvice(err error, advice string) error {
 }
 
 // refusal returns the reason why the next files must not replace the installed ones, or nil.
+//
+// It compares both the histories and the certificates. The certificates reveal outdated files even
+// if the host has no history, or if its files were copied by hand.
 func (r *setupHostRunner) refusal(installed, next provenance) error {
 	data := filepath.Join(r.root, dataDir)
 	server, related := exists(filepath.Join(data, "raft")), installed.history.related(next.history)
@@ -73,8 +76,9 @@ func (r *setupHostRunner) refusal(installed, next provenance) error {
 	var reason string
 	switch {
 	case server && installed.cas == nil && !related && !r.keepData:
-		// Typically, such a server has already run with the OS package's default configuration.
-		// With that Raft state, it would never join the new cluster's other servers.
+		// The host has Raft state, but no generated configuration. Typically, its server has
+		// already run with the OS package's default configuration. With that state, it would never
+		// join the new cluster's other servers.
 		return r.withAdvice(fmt.Errorf("%s contains the Raft state of an earlier server, which cannot join a new cluster", data),
 			fmt.Sprintf("If the state belongs to this cluster, pass -keep-data.\nIf no cluster needs this server, run \"systemctl stop muster\", move %s away, and try again.\n", data))
 	case r.force, server && r.keepData && !related && !sharesCA:
@@ -84,8 +88,9 @@ func (r *setupHostRunner) refusal(installed, next provenance) error {
 	case !next.history.includes(installed.history):
 		reason = "are outdated or belong to another cluster: this host was set up from another directory"
 	case installed.trusts(installed) && !(installed.trusts(next) && next.trusts(installed)):
-		// The CAs are compared only if the installed certificate matches the installed CA, so that
-		// broken TLS files can still be replaced.
+		// The new files and the installed files do not trust each other's CA. That matters only if
+		// the installed certificate matches the installed CA, so that broken TLS files can still be
+		// replaced.
 		if related && len(next.history) > len(installed.history) && installed.name == next.name {
 			return r.withAdvice(fmt.Errorf("the files of %s are newer, but this host has missed a phase of a CA rotation", next.name),
 				fmt.Sprintf("If DIR is the current copy of the directory, run: muster setup push -force DIR %s\n", next.name))

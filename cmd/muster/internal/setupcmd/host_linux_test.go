@@ -110,7 +110,8 @@ func TestPushSkipsAHostThatLacksAKey(t *testing.T) {
 }
 
 func TestNoFilesStayOnTheHost(t *testing.T) {
-	// Under nohup, the shell would inherit an ignored SIGHUP, which it cannot trap. A caught signal is reset instead.
+	// Under nohup, the shell would inherit an ignored SIGHUP, which it cannot trap. Catch the
+	// signal here, because a child process gets the default action for a caught signal.
 	if signal.Ignored(syscall.SIGHUP) {
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}

@@ -74,6 +74,9 @@ func (r *revocations) revoke(acl *api.ACL, path string, options *api.WriteOption
 // revokeAgain deletes the tokens that were revoked earlier but exist in the cluster again, as
 // happens after restoring an older snapshot. If such a token is still one of the directory's
 // current tokens, revokeAgain only prints a warning, because hosts may depend on the token.
+//
+// If the token that replaced a revoked one is missing, the commands create it only when asked to,
+// because an operator may have revoked the replacement manually.
 func (r *revocations) revokeAgain(streams cli.Streams, acl *api.ACL, current []plannedToken, options *api.WriteOptions) (err error) {
 	if len(r.digests) == 0 {
 		return nil

@@ -67,7 +67,8 @@ func TestRotateCA(t *testing.T) {
 			t.Setenv("DOWN", "")
 			mustRun(t, "setup push cluster a")
 
-			// The phase is interrupted before it is recorded.
+			// Simulate an interruption before the phase is recorded as done, by saving the earlier
+			// state again.
 			state, _ := readRotation("cluster", "corp")
 			mustRun(t, line)
 			if err := state.save(state.Done); err != nil {

@@ -109,7 +109,8 @@ func (r *rotation) finish() error {
 	return r.save("finish")
 }
 
-// changeTrust changes the CA files of all agents and the CLI.
+// changeTrust applies change to the list of trusted CA certificates in the CA file of each agent
+// and of the CLI.
 func (r *rotation) changeTrust(change func(bundle) bundle) error {
 	entries, err := os.ReadDir(r.dir)
 	if err != nil {

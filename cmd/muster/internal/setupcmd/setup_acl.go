@@ -139,7 +139,8 @@ func (r *setupACLRunner) Run(streams cli.Streams, args []string) error {
 func (r *setupACLRunner) report(streams cli.Streams, dir string, all, revoked []plannedToken) (err error) {
 	complete := len(revoked) == 0
 	for _, t := range append(slices.Clone(all), plannedRoot(dir)) {
-		// Hosts may already use the new secret, although the cluster may have no token for it.
+		// Warn about an unfinished rotation of this token. Hosts may already use its new secret,
+		// although the cluster may have no token with that secret.
 		if exists(t.file + nextSuffix) {
 			complete = false
 			fmt.Fprintf(streams.Err, "Warning: the rotation of %s is unfinished.\nTo finish it, run: muster setup rotate-token %s %s\n", t.file, shellQuote(dir), t.name)
@@ -166,7 +167,8 @@ const notReadyAdvice = `Start all servers, and read "journalctl -u muster" on ea
 ports 8300 and 8301, and this host must reach one of them on port 8501.
 `
 
-// plan lists the tokens other than the management token. It generates the secrets of new services.
+// plan lists the tokens that the cluster must have, other than the management token. It generates a
+// secret for each new service that is named with -service.
 func (r *setupACLRunner) plan(dir string, c *cluster) ([]plannedToken, error) {
 	tokens := []plannedToken{
 		{name: "dns", file: filepath.Join(dir, dnsToken), token: api.ACLToken{Description: "DNS", TemplatedPolicies: []*api.ACLTemplatedPolicy{{TemplateName: api.ACLTemplatedPolicyDNSName}}}},

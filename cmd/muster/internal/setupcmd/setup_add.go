@@ -97,7 +97,8 @@ func (d *deployment) start(streams cli.Streams, name string) error {
 	return d.push(streams, name, installScript+"sudo systemctl enable --now "+d.units(name))
 }
 
-// check rejects an entry that conflicts with the existing agents.
+// check validates entry, the NAME=ADDRESS or NAME of the agent to add. It returns an error if the
+// entry conflicts with an existing agent.
 func (r *setupAddRunner) check(d *deployment, entry string) error {
 	name, address, _ := strings.Cut(entry, "=")
 	if name == "" || strings.ContainsAny(entry, ", ") || (r.server && address == "") {

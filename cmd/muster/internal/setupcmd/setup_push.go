@@ -65,7 +65,8 @@ func (r *setupPushRunner) Run(streams cli.Streams, args []string) error {
 	return d.pushError("push -force", d.pushEach(streams, names, nil, forceScript+reloadScript), len(names))
 }
 
-// pushAll updates the hosts, unless one of them refuses its files.
+// pushAll installs the current files on the hosts of the named agents, and reloads those agents. It
+// first asks the hosts whether they accept the files, and changes no host if any refuses.
 func (d *deployment) pushAll(streams cli.Streams, names []string) error {
 	unreached, err := d.preflight(streams, names)
 	if err != nil {
@@ -148,7 +149,8 @@ func receipt(generated []file) []byte {
 	return fmt.Appendf(nil, "%x\n", digest.Sum(nil))
 }
 
-// outdated returns the agents whose current TLS files have not been pushed.
+// outdated returns the names of the agents whose current TLS files have not been pushed to their
+// hosts.
 func (d *deployment) outdated() (names []string, err error) {
 	for _, name := range d.agents {
 		generated, err := readAgentFiles(d.path(name))

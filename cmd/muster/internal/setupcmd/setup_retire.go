@@ -79,7 +79,8 @@ func (r *setupRetireRunner) Run(streams cli.Streams, args []string) error {
 	return d.pushAll(streams, d.agents)
 }
 
-// remove takes an agent out of the cluster and the other agents' files, and records it as retired.
+// remove takes the named agent out of the cluster, deletes it from the other agents' files, and
+// records it as retired.
 func (r *setupRetireRunner) remove(streams cli.Streams, d *deployment, name string) error {
 	changes, err := d.prepareRetirement(name)
 	if err != nil {
@@ -166,7 +167,8 @@ func (r *setupRetireRunner) awaitSafeToStop(streams cli.Streams, client *api.Cli
 	case found && len(servers) == minServers && !r.force:
 		return errors.New(`the two remaining servers would lose quorum at the next failure; add its replacement first with "muster setup add -server", or pass -force`)
 	case !found:
-		// The server was removed from Raft, or a new leader has not reported on it yet.
+		// Autopilot does not list the server: it was removed from Raft, or a new leader has not
+		// reported on it yet. Wait until it is safe to stop any server.
 		name = ""
 	}
 	return quorum.AwaitStop(streams.Err, client, name, r.timeout)
@@ -233,7 +235,8 @@ func endDrains(ctx context.Context, server endpoint, name string) error {
 	return err
 }
 
-// prepareRetirement removes an agent from the files of the others.
+// prepareRetirement returns the edits that remove the named agent from the other agents'
+// configuration files.
 func (d *deployment) prepareRetirement(name string) (changes edits, err error) {
 	if !slices.Contains(d.agents, name) {
 		return nil, fmt.Errorf("%s has no agent named %q", d.dir, name)

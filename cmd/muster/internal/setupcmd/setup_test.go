@@ -59,7 +59,8 @@ func TestBootstrapWithAddresses(t *testing.T) {
 		t.Errorf("a client agent has the backup token: %s", got)
 	}
 
-	// Later agents get the cluster's settings without repeating them.
+	// Agents that are added later get the cluster's settings, although the command does not repeat
+	// the flags for them.
 	mustRun(t, "tls bootstrap -servers=d=10.0.0.4 -clients=db cluster")
 	expectText(t, "cluster/d/muster.hcl", "bootstrap_expect = 3")
 	expectText(t, "cluster/db/muster.hcl", `"10.0.0.3", "10.0.0.4"]`)
@@ -89,7 +90,8 @@ func TestSetupHost(t *testing.T) {
 	}
 	run(setup+"-group=no-such-group cluster/a").Check(t, clitest.Want{Err: `cannot find the group "no-such-group"`, Code: 1})
 
-	// The host has run the package's default configuration.
+	// Simulate a host on which an agent has already run with the OS package's default
+	// configuration.
 	for _, dir := range []string{"host/etc/muster.d", "host/var/lib/muster/raft"} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
@@ -111,7 +113,8 @@ func TestSetupHost(t *testing.T) {
 		clitest.ExpectMode(t, filepath.Join("host/etc/muster.d", name), mode)
 	}
 
-	// Another cluster's configuration neither takes over the state nor replaces the saved files.
+	// Files of another cluster are refused unless -keep-data is given. Installing them must not
+	// overwrite the copies of earlier files in the directory "replaced".
 	mustRun(t, "tls bootstrap -servers=a=10.0.0.2 other")
 	run(setup+"other/a").Check(t, clitest.Want{Err: "belong to another cluster", Code: 1})
 	mustRun(t, setup+"-keep-data other/a")

@@ -53,7 +53,9 @@ func (r *setupTokenRunner) Define(flags *flag.FlagSet) {
 	flags.DurationVar(&r.timeout, "timeout", setupWait, "How long to wait for the agents to reload.")
 }
 
-// tokenRotation replaces one token.
+// tokenRotation holds the state of one run of "setup rotate-token". The command creates the new
+// token, installs it on the hosts, and reloads the agents. It deletes the old token only after
+// "muster doctor" has confirmed the reload.
 type tokenRotation struct {
 	*deployment
 	plannedToken
@@ -75,8 +77,9 @@ func (r *setupTokenRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	// No host was asked above, so ask the servers. A new root token must not be saved in an
-	// outdated copy of the directory.
+	// If no host needs the token, no host has confirmed above that this copy of the cluster
+	// directory is current. Ask the servers, because a new root token must not be saved in an
+	// outdated copy.
 	if len(hosts) == 0 {
 		if err := t.checkCurrent(streams, ""); err != nil {
 			return err
@@ -265,7 +268,8 @@ func reloaded(ctx context.Context, client *api.Client, names []string) error {
 			return errors.New(f.Summary)
 		}
 	}
-	// A skipped check names no node, so it may concern any of the agents.
+	// If the doctor could not examine something, the reload is not confirmed. Such an entry names
+	// no node, so it may concern any of the agents.
 	for _, u := range diagnosis.Unchecked {
 		if len(names) > 0 && (u.Check == "all" || u.Check == "agent" || u.Check == "config") {
 			return fmt.Errorf("cannot verify that the agents have reloaded: %q", u.Reason)

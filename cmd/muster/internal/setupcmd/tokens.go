@@ -14,10 +14,16 @@ import (
 
 // unusedSuffix is appended to a secret's file name to name an empty marker file. The marker exists
 // until the secret's token has been created in the cluster.
+//
+// Other copies of the cluster directory keep their marker. Suppose that the directory was copied
+// after an agent was added, and before the agent's token was created. If the token is later
+// deleted, a command that uses the copy creates it again.
 const unusedSuffix = ".unused"
 
 // These constants are the two descriptions of the backup policy. "setup acl" uses the description
-// as a flag, stored in the cluster, that says whether all initial tokens have been created.
+// as a flag, stored in the cluster, that says whether all initial tokens have been created. Because
+// the flag is in the cluster, it also applies when the command runs from an old copy of the cluster
+// directory.
 const (
 	setupIncomplete = `Save snapshots ("muster setup acl" has not finished)`
 	setupComplete   = "Save snapshots"
@@ -27,7 +33,8 @@ const (
 // may have deleted the token on purpose.
 var errRevoked = errors.New("the cluster does not have this token, so it may have been revoked")
 
-// plannedToken is a token whose secret is in a file.
+// plannedToken is an ACL token that the cluster should have, and whose secret is in a file of the
+// cluster directory.
 type plannedToken struct {
 	// name identifies the token on the command line, as in "agent/web-1". file is the path of its
 	// secret.
