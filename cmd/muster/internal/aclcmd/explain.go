@@ -50,7 +50,8 @@ func (r *explainRunner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.accessor, "accessor", "", "The accessor `ID` of the token to check, or a unique prefix.")
 }
 
-// explanation is the agent's response.
+// explanation is the response of /v1/acl/explain. It says whether a token has a permission, and
+// which rule decides that.
 type explanation struct {
 	Allowed  bool
 	Access   string

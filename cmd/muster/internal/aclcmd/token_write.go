@@ -91,7 +91,8 @@ type updateTokenRunner struct {
 	flags         *flag.FlagSet
 	description   string
 	grants, added grantFlags
-	// Deprecated flags that turn a replacement into an append.
+	// These are the deprecated -merge-* flags. Each makes the command add the given values to one
+	// of the token's lists, instead of replacing that list.
 	mergePolicies, mergeRoles, mergeServices, mergeNodes bool
 }
 

@@ -85,7 +85,7 @@ func TestLifecycle(t *testing.T) {
 		hangLeave bool
 		hangRun   bool
 		signals   []sent
-		changes   []time.Duration // between changes of the files
+		changes   []time.Duration // delays between the changes of the configuration files
 		code      int
 		left      bool
 		reloads   int

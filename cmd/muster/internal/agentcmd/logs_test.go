@@ -54,7 +54,7 @@ func TestLogsOfAnAgent(t *testing.T) {
 func TestSyslogMayComeLater(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		comes int // at which try
+		comes int // the first connection attempt that succeeds
 		told  time.Duration
 		tries int
 		took  time.Duration

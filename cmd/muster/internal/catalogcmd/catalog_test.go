@@ -18,7 +18,7 @@ func TestCatalog(t *testing.T) {
 	for _, test := range []struct {
 		name      string
 		line      string
-		words     int // of the command, before its flags
+		words     int // number of words in the command's name, before its flags
 		stdin     string
 		responses map[string]clitest.Response
 		want      clitest.Want

@@ -25,8 +25,8 @@ const (
 // so that the output stays short however large the cluster is.
 type consumerPrinter struct {
 	out io.Writer
-	// current includes the consumers that already have the current instances. all disables
-	// summaries.
+	// If current is set, the output also lists the consumers that already have the service's
+	// current instances. If all is set, long lists are printed in full.
 	current, all bool
 	// summarized is set once a summary has omitted part of a list.
 	summarized bool

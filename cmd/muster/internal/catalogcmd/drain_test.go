@@ -59,7 +59,8 @@ func TestDrainWaits(t *testing.T) {
 	runDrainSteps(t, a, []drainStep{
 		{"drain -dry-run -wait=1m -node=n1", "cannot be combined", 1},
 		{"drain -wait=-1s -node=n1", "must not be negative", 1},
-		// The agent's records are younger than -idle.
+		// These waits cannot be confirmed, because the agent has been recording its clients for
+		// less time than -idle.
 		{"drain -wait=1ms -idle=1h -node=n1", "Not confirmed for api", 2},
 		{"drain -wait=1ms -idle=1h -node=n1", "Unknown: clients of agent", 2},
 		{"drain -wait=1ms -idle=1h -node=n1", "silent for -idle (1h0m0s)", 2},

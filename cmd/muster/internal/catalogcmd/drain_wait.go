@@ -47,8 +47,8 @@ func (r *drainRunner) awaitConsumers(streams cli.Streams, effect *client.DrainEf
 		return waitProgress(pending, len(waits), time.Since(began))
 	})()
 	flags, inTurns := r.waitFlags, len(services) > maxConcurrentWaits
-	// The waits run in batches, and each batch would add the grace period again. It is applied once
-	// at the end instead.
+	// With many services, the waits run in several batches, and each batch would add the grace
+	// period again. Wait without a grace period here, and let it pass once at the end.
 	if inTurns {
 		flags.grace = 0
 	}

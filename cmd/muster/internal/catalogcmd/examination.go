@@ -114,8 +114,8 @@ func (e examination) judge(o *client.Overview) *verdict.Verdict {
 func (e examination) gap() string {
 	evidence := e.evidence()
 	if evidence.Diagnosis != nil {
-		// Judge compares the causes with the catalog overview, which is missing here. It would
-		// report that the catalog no longer shows these faults.
+		// Drop the causes of faults. Judge would compare them with the catalog overview, which is
+		// missing here, and would wrongly report that the catalog no longer shows these faults.
 		evidence.Diagnosis.Causes = nil
 	}
 	if gaps := verdict.Judge(evidence).NotExamined; len(gaps) > 0 {

@@ -44,7 +44,7 @@ func TestCheckRequestIsComplete(t *testing.T) {
 		got := viaJSON[body](t, newServiceCheck(d))
 		got.ID = got.CheckID
 		return got.Definition
-	}, "ServiceID", "Token") // those of the service apply
+	}, "ServiceID", "Token") // a service's check takes these two fields from the service
 }
 
 func TestProxyKeysWithUnderscores(t *testing.T) {

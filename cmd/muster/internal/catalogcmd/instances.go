@@ -101,12 +101,14 @@ func (r *instancesRunner) Run(streams cli.Streams, args []string) error {
 	}
 	registered := instances
 	if len(instances) == 0 && hasSelectors {
-		// Only a request without selectors shows whether the service exists.
+		// No instance matches the selector flags. Ask again without them, to find out whether the
+		// service exists at all.
 		if registered, err = r.fetch(service, url.Values{}); err != nil {
 			return err
 		}
 	}
-	// Take the notice now, because ACLs can also filter the search for a similar name below.
+	// Record now whether ACLs have filtered the instances. The search for a similar name below can
+	// be filtered too, which would distort that record.
 	var aclNotice strings.Builder
 	r.connection.HintFiltered(&aclNotice, len(registered), instancePermissions)
 	switch {
@@ -193,7 +195,8 @@ func (in *listedInstance) statusAndWeight() (string, int) {
 		return "drained", weight
 	case slices.ContainsFunc(entry.Checks, func(c *health.Check) bool { return c.Type == health.TypeDrain }):
 		return "excluded", weight
-	// This case must follow those two, because their check has the ID of a maintenance check.
+	// Test for maintenance mode only after the two cases for drains above, because the check that
+	// marks a drain has the ID of a maintenance check.
 	case in.Checks.AggregatedStatus() == api.HealthMaint:
 		return api.HealthMaint, weight
 	case in.FailOpen && status != string(health.Passing):

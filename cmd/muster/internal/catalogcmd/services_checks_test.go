@@ -84,11 +84,13 @@ func TestFileWithChecksIsRegisteredAndDeregistered(t *testing.T) {
 	run(registered, all, "register", "-replace-checks")
 	run(clitest.Want{Out: "Deregistered service: web\nDeregistered node check: disk\nDeregistered check: query\n"}, "", "deregister")
 
-	// A failed registration has left only the node's check.
+	// Simulate a failed registration that has left only the node check behind. Deregistering the
+	// file must still remove that check.
 	a.Put(t, "/v1/agent/check/register", `{"Name":"disk","TTL":"1m"}`)
 	run(clitest.Want{Out: "Deregistered node check: disk\n", Err: `cannot deregister the service "web"`, Code: 1}, "", "deregister")
 
-	// The file's checks are absent, and another instance has one of their IDs.
+	// The checks of the file are not registered, but another instance has a check with one of their
+	// IDs. That check must stay.
 	a.Put(t, "/v1/agent/service/register", `{"Name":"web"}`)
 	a.Put(t, "/v1/agent/check/register", `{"Name":"disk","ServiceID":"db","TTL":"1m"}`)
 	run(clitest.Want{Out: "Deregistered service: web\n", Err: `the node check "disk" is not registered`}, "disk=db", "deregister")

@@ -12,7 +12,7 @@ func TestRegisterReportsReplacement(t *testing.T) {
 	file := func(text string) string { return clitest.WriteFile(t, "web.hcl", `service { name = "web" `+text+` }`) }
 	for name, hcl := range map[string]string{"agent": "", "shared node": `shared_node = "apps"`} {
 		a := agenttest.Start(t, agenttest.HCL(hcl))
-		a.Put(t, "/v1/traffic/web", `{"WeightTag": "weight="}`) // the tag that it adds is no change
+		a.Put(t, "/v1/traffic/web", `{"WeightTag": "weight="}`) // the tag that -weight adds must not count as a change
 		for _, step := range []struct{ args, want string }{
 			{"-name=web,-address=192.0.2.1,-port=9001,-tag=a,-tag=b", ""},
 			{"-name=web,-address=192.0.2.1 ,-port=9001,-tag=b,-tag=a,-weight=2", ""},

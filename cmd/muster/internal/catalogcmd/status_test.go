@@ -104,7 +104,8 @@ func TestStatusOfAnIncident(t *testing.T) {
 	parallel.Long(t)
 	c := agenttest.StartCluster(t, 1, 1, agenttest.Token(management), agenttest.HCL(fmt.Sprintf(
 		`acl { enabled = true default_policy = "deny" tokens { initial_management = %[1]q agent = %[1]q } }`, management)))
-	// The dead host must be a member, or the leader would remove its node.
+	// The host that will fail must be a real gossip member. Otherwise the leader would remove its
+	// node from the catalog.
 	a, dead := c.Servers[0], c.Clients[0]
 	awaitOutput(t, a, management, "status", 0, "1 of 1 client agent alive")
 	if err := dead.Stop(); err != nil {

@@ -18,7 +18,7 @@ import (
 
 func TestTraffic(t *testing.T) {
 	t.Parallel()
-	a := agenttest.Start(t, agenttest.Name("agent")) // it would remove foreign instances from its own node
+	a := agenttest.Start(t, agenttest.Name("agent")) // on the agent's own node, anti-entropy would remove the test's instances
 	run := func(line string) clitest.Result {
 		return runLine("\ufeff{\"MinHealthyPercent\": 20}\r\n", slices.Insert(strings.Fields("traffic "+line), 2, "-http-addr="+a.HTTP)...)
 	}

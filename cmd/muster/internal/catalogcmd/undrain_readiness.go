@@ -82,8 +82,8 @@ func (r *readiness) judge(now time.Time) (obstacle string, warnings []string) {
 	for _, c := range r.checks {
 		switch found, within := check.Finding(r.agentResults.Checks[c.CheckID]), c.failsWithin(); {
 		case r.instance != "" && c.ServiceID == "":
-			// The target is an instance, and restarting it does not affect node checks. They need
-			// no new result.
+			// This is a node check, and the target is a single instance. Restarting an instance
+			// does not affect node checks, so the check needs no new result.
 		case found == check.Passed:
 			verified[c.ServiceID] = true
 		case r.agentResults.Agent == check.AgentResponded:

@@ -94,7 +94,8 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	case isUnknownService(err):
 		unsynced := r.unsynced(examined(), &client.Explanation{Service: args[0]})
 		r.id = args[0]
-		// The following search for an instance ID or a similar name must work without a leader.
+		// Use stale reads, so that the following search for an instance ID or a similar name also
+		// works without a leader.
 		r.connection.Stale = true
 		if response, err = r.explainID(ctx, agent, r.id); err != nil {
 			return fmt.Errorf("no service is named %q, and it cannot be explained as an instance ID: %w", r.id, err)

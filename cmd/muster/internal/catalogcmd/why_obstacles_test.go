@@ -93,7 +93,8 @@ func TestWhyNamesFaultyTokens(t *testing.T) {
 		set("agent", token(`node "app" { policy = "read" }`))
 		awaitWhy(t, a, "web", 2, "NOT SYNCING", `the agent token of app lacks node:write on "app"`)
 
-		// A new agent token starts a full sync. The agent may neither correct this entry nor remove it.
+		// Setting a new agent token starts a full anti-entropy sync. The token allows the agent
+		// neither to correct the wrong catalog entry below nor to remove it.
 		remove(own)
 		server.Put(t, "/v1/catalog/register", `{"Node":"app","SkipNodeUpdate":true,"Service":{"Service":"web","Port":81}}`)
 		set("agent", token(readWeb+`node "app" { policy = "read" }`))

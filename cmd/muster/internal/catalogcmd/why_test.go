@@ -22,7 +22,8 @@ func whyInstanceJSON(t *testing.T, fields string) string {
 	text := `{"Node":"n1","ServiceID":"web-1","Address":"10.0.0.1","Port":80,
 		"DNS":{"Default":{"Answered":true,"Weight":1},"Configured":{"Answered":true,"Weight":1}},"Passing":{"Answered":true},
 		"Registered":{"Index":12,"Time":"2026-11-21T01:00:00Z","Origin":{"Node":"n1","Address":"10.0.0.7:4711","Endpoint":"PUT /v1/agent/service/register"}}` + fields + `}`
-	// The last occurrence of a duplicate field wins.
+	// The given fields can repeat default fields, in which case the decoder uses the last
+	// occurrence. Check that the result is valid JSON.
 	var check map[string]any
 	if err := json.Unmarshal([]byte(text), &check); err != nil {
 		t.Fatalf("%v:\n%s", err, text)
@@ -231,7 +232,7 @@ func TestWhyCommand(t *testing.T) {
 		if err := json.Unmarshal([]byte(got.Out), &a); err != nil || got.Code != 0 {
 			t.Fatalf("%d %v\n%s", got.Code, err, got.Out)
 		}
-		// Unknown fields are preserved.
+		// The output must preserve fields that this version does not know, such as Later.
 		if a.Answering != 1 || len(a.Instances) != 1 || a.Instances[0].Node != "n2" || len(a.Instances[0].Later.A) != 1 || a.Removed == nil {
 			t.Errorf("got %+v", a)
 		}

@@ -31,7 +31,8 @@ func WithInstanceAdvice(err error, client *api.Client, id string) error {
 	if len(own) > 0 {
 		lines = append(lines, fmt.Sprintf("%q is the name of a service. This agent has its %s %s.", id, plural(len(own), "instance"), listSome(own)))
 	}
-	// Even if this agent has an instance, the user may have meant one with this ID on another node.
+	// Also name the other nodes that have an instance with this ID. The user may have meant one of
+	// those, even if this agent has a service of that name.
 	for _, group := range groupByAdvice(elsewhere) {
 		var nodes []string
 		for _, e := range group {

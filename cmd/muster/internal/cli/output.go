@@ -26,7 +26,8 @@ func (r *output) Write(text []byte) (int, error) {
 	return n, err
 }
 
-// check turns a successful exit code into a failure if a write failed.
+// check returns the command's final exit code. If the command succeeded but a write to standard
+// output failed, it prints that error and returns the exit code of a failure.
 func (r *output) check(code int, stderr io.Writer) int {
 	if code != ExitOK || r.failed == nil {
 		return code

@@ -121,7 +121,8 @@ func (r *debugRunner) check() error {
 	return nil
 }
 
-// target returns the path of the file or directory to create.
+// target returns the path of the archive or directory that will hold the capture. It returns an
+// error if that path already exists.
 func (r *debugRunner) target() (string, error) {
 	r.output = strings.TrimRight(r.output, string(filepath.Separator))
 	if name := filepath.Base(r.output); r.output == "" || name == "." || name == ".." {

@@ -53,7 +53,8 @@ func (r *healthRunner) Run(streams cli.Streams, _ []string) error {
 	if err := r.ping(ctx, client); err != nil {
 		return err
 	}
-	// A liveness probe must not wait long for the servers.
+	// Without -leader, the command serves as a liveness probe, which must not wait long for the
+	// servers. Shorten the timeout for reading the leader's address.
 	if !r.leader {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, min(r.timeout, leaderTimeout))

@@ -8,7 +8,8 @@ import (
 )
 
 func TestCommandsThatRiskTheCluster(t *testing.T) {
-	// The agent is one of three voters, of which c may be down.
+	// cluster returns the responses of the agent named self in a cluster of three voters. The voter
+	// c is down unless healthy is set.
 	cluster := func(self string, healthy bool) map[string]clitest.Response {
 		return map[string]clitest.Response{
 			"PUT /v1/agent/leave": {}, "PUT /v1/operator/keyring": {},

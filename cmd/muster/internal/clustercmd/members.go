@@ -98,7 +98,8 @@ func (r *membersRunner) Run(streams cli.Streams, _ []string) error {
 	case r.detailed:
 		rows = [][]string{{"Node", "Address", "Status", "Tags"}}
 	case streams.AsConsul:
-		// Omit the Muster column, because scripts for Consul may count columns from the end.
+		// Omit the last column, which has the Muster version, because scripts for Consul may count
+		// columns from the end.
 		rows[0] = rows[0][:len(rows[0])-1]
 	}
 	for _, m := range members {

@@ -113,7 +113,8 @@ func (r *forceLeaveRunner) Run(streams cli.Streams, args []string) error {
 	if err := client.Agent().ForceLeaveOptions(args[0], r.options, nil); err != nil {
 		return fmt.Errorf("cannot mark %q as left: %w", args[0], err)
 	}
-	// The agent reports success even if the member is still alive.
+	// The agent reports success even if the member is still alive, so read the member list to find
+	// out whether the request had an effect.
 	members, err := client.Agent().Members(r.options.WAN)
 	if err != nil {
 		return nil

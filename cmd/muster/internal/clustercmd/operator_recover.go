@@ -336,7 +336,8 @@ func (p *recovery) remark(s *storedServer) string {
 // quorum returns the number of votes needed to elect a leader.
 func (p *recovery) quorum() int { return len(p.voters)/2 + 1 }
 
-// explain describes the possible data loss.
+// explain prints which server the cluster will be recovered from, and which acknowledged writes may
+// be lost.
 func (p *recovery) explain(w io.Writer, names map[string]string) {
 	left := len(p.voters) - len(p.missing)
 	fmt.Fprintf(w, "Recover from server %s (%s). Its last log entry has index %d and term %d.\n\n", p.chosen.id, p.chosen.dir, p.chosen.LastIndex, p.chosen.LastTerm)

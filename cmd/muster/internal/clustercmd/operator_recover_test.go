@@ -317,7 +317,8 @@ func TestRecoverTellsWhyAFolderCannotBeRead(t *testing.T) {
 	}
 }
 
-// Voters are shown even if the requested server cannot be recovered.
+// If the server that the user asks to recover from is unknown, the command fails, but still prints
+// the table of the servers.
 func TestRecoverShowsVotersBesideAServerThatThereIsNot(t *testing.T) {
 	base, r := leftovers(t, map[string]consensus.Inspection{"a": stored(3, 9)})
 	r.server = "zz"

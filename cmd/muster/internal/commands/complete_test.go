@@ -76,7 +76,8 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-// Completion works in shells that were configured for Consul.
+// Completion works in shells that were configured by Consul, which pass the command line in
+// COMP_LINE.
 func TestCompletionAsConsulAsks(t *testing.T) {
 	t.Setenv("COMP_LINE", "consul kv exp")
 	for _, args := range [][]string{{"consul", "exp", "kv"}, nil} {

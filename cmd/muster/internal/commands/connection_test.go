@@ -29,8 +29,8 @@ func TestEnvironment(t *testing.T) {
 		name  string
 		set   map[string]string // AGENT stands for the address of the agent
 		flags []string
-		token string // that the agent sees
-		auth  string // likewise, user:password
+		token string // the token that the agent must receive
+		auth  string // the user:password that the agent must receive
 		warn  string
 	}{
 		{name: "Muster's address", set: map[string]string{"MUSTER_HTTP_ADDR": "AGENT", "CONSUL_HTTP_ADDR": "127.0.0.1:1"}},

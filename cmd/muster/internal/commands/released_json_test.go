@@ -64,7 +64,8 @@ func otherFields(t *testing.T, s *source) map[string][]string {
 	)
 	drain, _ := s.printedBy(catalogcmd, "printDrainJSON")
 	return map[string][]string{
-		// These commands have generic runners.
+		// The runners of these commands are generic types, so the test cannot find their output
+		// types by itself.
 		"acl auth-method list":  s.fieldsOf(consul, "ACLAuthMethodListEntry", "[]"),
 		"acl auth-method read":  s.fieldsOf(consul, "ACLAuthMethod", ""),
 		"acl binding-rule read": s.fieldsOf(consul, "ACLBindingRule", ""),

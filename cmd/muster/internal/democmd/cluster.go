@@ -19,7 +19,8 @@ type cluster struct {
 	parts map[string]*part // agents and instances by name; nil after close
 }
 
-// open starts everything and waits until the cluster is ready.
+// open starts the agents and the sample instances, waits until the cluster is ready, and then opens
+// the control port.
 func (c *cluster) open(ctx context.Context) (err error) {
 	if _, err = c.startMissing(); err != nil {
 		return err
@@ -34,7 +35,7 @@ func (c *cluster) open(ctx context.Context) (err error) {
 	return err
 }
 
-// close stops everything.
+// close stops the control port, the agents and the sample instances.
 func (c *cluster) close() {
 	if c.control != nil {
 		c.control.stop()
@@ -47,7 +48,8 @@ func (c *cluster) close() {
 	c.parts = nil
 }
 
-// startMissing starts the parts that are not running, and returns their names.
+// startMissing starts the agents and sample instances that are not running, and returns their
+// names.
 func (c *cluster) startMissing() (started []string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,7 +82,8 @@ func (c *cluster) part(name string) *part {
 	return c.parts[name]
 }
 
-// await polls until test succeeds. It gives up if an agent exits.
+// await calls test repeatedly until it succeeds. It returns an error if an agent exits, or after
+// startTimeout.
 func (c *cluster) await(ctx context.Context, test func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

@@ -31,7 +31,8 @@ func call(ctx context.Context, method string, port int, path, body string) (stri
 	return string(text), err
 }
 
-// get decodes the JSON at a path.
+// get sends a GET request for path to a port of the demo, and decodes the JSON response into
+// result.
 func get(ctx context.Context, port int, path string, result any) error {
 	text, err := call(ctx, http.MethodGet, port, path, "")
 	if err != nil {

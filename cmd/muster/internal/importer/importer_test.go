@@ -117,7 +117,8 @@ func (s *store) expect(code int, want string, flags ...string) {
 	}
 }
 
-// hookedSource calls a function before each item, with the number of the scan.
+// hookedSource is a source that calls hook before it reports each item. The argument of hook is the
+// number of the current scan.
 type hookedSource struct {
 	source
 	scans int

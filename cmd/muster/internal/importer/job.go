@@ -40,7 +40,8 @@ func (j *job) run(stored *inventory, finish bool) (string, error) {
 		return "", err
 	}
 	if stored.state == nil && stored.hasData() {
-		// An earlier run may have finished the import without receiving the response.
+		// The store has data, but no import is in progress. An earlier run may have finished the
+		// import without receiving the response, so report success if the store matches the source.
 		if finish && j.verify(state) == nil {
 			return "The import is already finished, and the store matches the source.\n", nil
 		}
@@ -97,7 +98,8 @@ func (j *job) recognize(stored *inventory) error {
 	return errors.New("the import began with a different source: this one has none of the imported data, so nothing was changed; check -from, or start over with -abort")
 }
 
-// copy makes the target equal to the source. It deletes only after a complete scan.
+// copy makes Muster's store equal to the source. It deletes the items that the source lacks only
+// after it has scanned the whole source.
 func (j *job) copy(state imports.State) error {
 	stored, err := j.target.begin(state)
 	if err != nil {
@@ -129,7 +131,8 @@ func (j *job) compare(stored *inventory, count *atomic.Int64, differs func(recor
 
 var errChanged = errors.New("the source changed during the verification, so the store stays closed; stop all writers, wait for their sessions or short leases to expire, and repeat the command")
 
-// verify reads both sides again and compares them. before is the source's state before the copy.
+// verify reads the source and Muster's store again, and returns errChanged if they differ. before
+// is the source's state before the copy.
 func (j *job) verify(before imports.State) error {
 	stored, err := j.target.list()
 	if err != nil {
@@ -139,8 +142,8 @@ func (j *job) verify(before imports.State) error {
 		return err
 	}
 	now, err := j.source.state()
-	// Only etcd's revision shows whether data was written. ZooKeeper's zxid also advances with each
-	// session.
+	// For etcd, a changed revision also shows that data was written during the import. ZooKeeper's
+	// zxid cannot be used in that way, because it also advances with each session.
 	_, countsOnlyWrites := j.source.(*etcdSource)
 	if err == nil && (len(stored.items) > 0 || (countsOnlyWrites && now != before)) {
 		return errChanged

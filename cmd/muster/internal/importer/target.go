@@ -27,7 +27,7 @@ type batch struct {
 	items, size int
 }
 
-// target is the store that receives the import.
+// target is Muster's etcd or ZooKeeper store, which receives the import.
 type target struct {
 	call    func(method string, parameters url.Values, body, result any) error
 	run     string
@@ -41,7 +41,8 @@ func newTarget(c *cli.Connection, config *api.Config, path string) *target {
 	}}
 }
 
-// inventory describes the contents of the target.
+// inventory lists the items that Muster's store holds, together with the state of the import in
+// progress.
 type inventory struct {
 	state *imports.State // nil if no import is in progress
 	items map[string]imports.Item

@@ -82,7 +82,8 @@ func hiddenByWrite(keys *cli.KVClient, key, written string) string {
 	for match == matchNone {
 		rest = rest[:strings.LastIndexByte(rest, '/')]
 		name = rest + "/"
-		// Nothing can be hidden from the prefix "/", because the commands read it as all keys.
+		// Stop at the prefix "/", which the commands read as all keys, so that nothing can be
+		// hidden from it. Also stop at a directory that already has a key from this caller.
 		if name == "/" || strings.HasPrefix(written, name) {
 			return ""
 		}
@@ -121,7 +122,8 @@ func (r *kvDeleteRunner) checkMissed(streams cli.Streams, keys *cli.KVClient, ke
 	case before != matchNone || !r.purge || key == "/":
 		return nil
 	case r.recurse:
-		// The agent reports the history of single keys only, so a prefix cannot be checked.
+		// The agent reports the history of single keys only, so the command cannot tell whether the
+		// purge of a prefix missed anything. Print a warning instead of an error.
 		fmt.Fprintf(streams.Err, "Warning: did not purge the history under %q, because only reads ignore a leading slash.\n", key[1:])
 		return nil
 	}

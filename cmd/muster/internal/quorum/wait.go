@@ -48,8 +48,8 @@ func checkLinks(ctx context.Context, log io.Writer, client *api.Client, name str
 	}
 	for _, f := range diagnosis.Findings {
 		isLinkOfOtherNode := f.Check == "network" && (name == "" || f.Node != name)
-		// A quorum error counts too, because an agent that reports one may not have tested any link
-		// between servers.
+		// Treat an error about the quorum like a broken link, because an agent that reports such an
+		// error may not have tested any link between servers.
 		if f.Severity == "error" && (f.Check == "quorum" || isLinkOfOtherNode) {
 			return errors.New(f.Summary)
 		}

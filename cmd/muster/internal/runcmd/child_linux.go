@@ -52,7 +52,8 @@ func (c *child) run(ctx context.Context) (code int, err error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.WaitDelay = check.CommandWait
 	if cmd.Start() != nil {
-		// runInGroup will fail too, but its error explains causes such as CRLF in a #! line.
+		// The program could not be started. Try again with runInGroup, which will fail too, but
+		// whose error explains causes such as CRLF in a #! line.
 		return c.runInGroup(ctx)
 	}
 	tree.child = cmd.Process.Pid

@@ -87,7 +87,8 @@ func awaitLoss(session *lockSession, key string, retries int) {
 		case err == nil && current != nil && current.Session == session.id:
 			failures, options.WaitIndex = 0, meta.LastIndex
 		case api.IsRetryableError(err) && failures < retries:
-			// The next read does not block, so that its success resets the count at once.
+			// Clear the index, so that the next read does not block. If that read succeeds, it then
+			// resets the count of failures at once.
 			failures, options.WaitIndex = failures+1, 0
 			select {
 			case <-session.ctx.Done():
@@ -177,7 +178,8 @@ func (r *lockRunner) acquireSlot(waiting context.Context, session *lockSession, 
 // and deletes the list if that is empty. After three times as many failed attempts as there are
 // slots, there were enough other contenders to fill the semaphore, and takeFreeSlot gives up.
 func takeFreeSlot(session *lockSession, options api.SemaphoreOptions) (*heldLock, error) {
-	// The library makes a single attempt if its wait time has passed by the end of that attempt.
+	// Make the client library try exactly once. It does so if its wait time has already passed by
+	// the end of the first attempt.
 	options.SemaphoreTryOnce, options.SemaphoreWaitTime = true, time.Nanosecond
 	var previous uint64
 	for attempt := 0; attempt/3 < options.Limit; attempt++ {

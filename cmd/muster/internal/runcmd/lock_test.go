@@ -426,7 +426,8 @@ func TestLockRetriesSlotAfterLostRaces(t *testing.T) {
 					}
 					race := strings.Fields(races[0])
 					races = races[1:]
-					// The write arrives after the first change, and its response after the others.
+					// Let the contender's write arrive after the first change, and make the
+					// remaining changes before the contender gets the response.
 					err := changes[race[0]]()
 					response, sendErr := c.base.RoundTrip(request)
 					for _, change := range race[1:] {

@@ -23,7 +23,7 @@ type fakeSaver struct {
 	out, err bytes.Buffer
 	index    uint64
 	fail     func(index uint64) error
-	at       []time.Duration // when each was tried
+	at       []time.Duration // the time of each attempt to save
 	began    time.Time
 }
 

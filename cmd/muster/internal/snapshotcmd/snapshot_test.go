@@ -63,7 +63,7 @@ func TestSnapshotSave(t *testing.T) {
 		response  string
 		status    int
 		want      clitest.Want
-		left      string // in the directory
+		left      string // the files that remain in the directory
 	}{
 		{name: "save", file: "x.snap", requested: "GET /v1/snapshot", response: string(whole),
 			want: clitest.Want{Out: "Saved and verified snapshot to index 3\n"}, left: "old.snap x.snap"},

@@ -74,7 +74,7 @@ type tlsCertificateRunner struct {
 	names, addresses    cli.ListFlag
 }
 
-// domainMark is replaced with the domain in the CA's file names.
+// domainMark is a placeholder in the names of the CA's files. It is replaced with the DNS domain.
 const domainMark = "#DOMAIN#"
 
 func (r *tlsCertificateRunner) Define(flags *flag.FlagSet) {

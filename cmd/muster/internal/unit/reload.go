@@ -38,7 +38,8 @@ func runtimeDir() string {
 	return dir
 }
 
-// socketPath returns the socket of a process, or "" if the unit has no runtime directory.
+// socketPath returns the path of the reload socket of the agent with the given process ID, or "" if
+// the unit has no runtime directory.
 func socketPath(pid int) string {
 	dir := runtimeDir()
 	if dir == "" {

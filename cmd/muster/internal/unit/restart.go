@@ -14,6 +14,9 @@ const (
 	// quickRestartFile is a marker file. While it exists, the unit restarts a failed agent
 	// immediately, and keeps the agent's sockets open during the restart. The unit's ExecStopPost
 	// command deletes the file.
+	//
+	// Without the file, the unit closes the sockets and pauses. That default also covers a missing
+	// binary, and an earlier release that cannot bind its ports while systemd holds them.
 	quickRestartFile = "restart-at-once"
 	// shortRunsFile has one byte for each consecutive run that has neither lasted for stableTime nor stopped cleanly.
 	shortRunsFile = "short-runs"

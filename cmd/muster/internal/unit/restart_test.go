@@ -14,7 +14,9 @@ import (
 )
 
 func TestCrashLoopsGetNoQuickRestart(t *testing.T) {
-	// A run ends with a crash (c), a crash after a long time (l) or a stop (s), and the unit restarts at once (+) or pauses (-).
+	// Each letter of runs says how one run of the agent ends: with a crash (c), a crash after a
+	// long time (l), or a clean stop (s). Each character of want says whether the unit then
+	// restarts the agent at once (+) or pauses (-).
 	for runs, want := range map[string]string{
 		"ccccccc":        "+++++--",
 		"cccccclcccccc":  "+++++-++++++-",

@@ -16,7 +16,8 @@ const (
 	longTimeout = time.Minute
 )
 
-// side is one of the two systems in a comparison.
+// side is one of the two systems in a comparison: the reference ZooKeeper server, or the cluster
+// under test.
 type side struct {
 	*normalizer
 	name      string

@@ -24,7 +24,8 @@ func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choic
 
 func (g *generator) oneIn(n int) bool { return g.IntN(n) == 0 }
 
-// learn tracks the nodes that probably exist, so that most requests get past the existence check.
+// learn updates the generator's list of nodes that probably exist from the reply r. Later requests
+// prefer those nodes, so that most of them do not fail merely because their node is missing.
 func (g *generator) learn(request Request, r Reply) {
 	switch {
 	case r.Path != "" && r.Path != g.root && r.Op != Sync:

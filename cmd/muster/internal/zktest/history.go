@@ -108,7 +108,7 @@ func checkOutcomes(ops []operation, versions map[string]int) error {
 // checkRealTime verifies linearizability: for each version of the register, there must be an
 // instant at which it can have taken effect, given when the requests were sent and answered.
 func checkRealTime(ops []operation, versions map[string]int) error {
-	// Version v took effect no sooner than earliest[v].
+	// earliest[v] is the earliest time at which version v of the register can have taken effect.
 	earliest := make([]time.Duration, len(versions)+1)
 	for _, op := range ops {
 		if version, applied := versions[op.value]; op.writes() && applied {

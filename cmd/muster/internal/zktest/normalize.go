@@ -30,7 +30,8 @@ func number(seen map[int64]int64, value int64) int64 {
 	return n
 }
 
-// reply normalizes a reply whose header carries zxid.
+// reply replaces the values in r that legitimately differ between servers. zxid is the transaction
+// ID in the reply's header.
 func (n *normalizer) reply(r *Reply, zxid int64) error {
 	r.Zxid = 0
 	// The scheme "auth" expands to the client's identities in no particular order.
@@ -57,7 +58,8 @@ func (n *normalizer) reply(r *Reply, zxid int64) error {
 	return nil
 }
 
-// plausible reports whether a time is within a minute of the run and is the only one seen for its zxid.
+// plausible reports whether a znode's timestamp is valid. It must be within a minute of the test
+// run, and equal to any timestamp that was seen earlier for the same zxid.
 func (n *normalizer) plausible(zxid, millis int64) bool {
 	if known, ok := n.times[zxid]; ok {
 		return millis == known

@@ -56,7 +56,8 @@ func StartWorkload(addresses []string, maxPause time.Duration) (*Workload, error
 	return w, nil
 }
 
-// once runs [Conn.Do] in a new session, which it leaves to expire.
+// once sends requests in a new session, as [Conn.Do] does. It then closes the connection, and
+// leaves the session to expire.
 func once(address string, requests ...Request) (Reply, error) {
 	conn, err := Dial(address, Session{Timeout: longTimeout}, longTimeout)
 	if err != nil {

@@ -164,8 +164,9 @@ func (c *registerClient) receive(conn *Conn, allowed int32) (Reply, error) {
 	case err != nil, reply.Code == 0, reply.Code == allowed:
 		return reply, err
 	case reply.Code == sessionMoved:
-		// This is no violation. A paused server can execute a handshake that the client gave up on
-		// long ago, which moves the session away from the current connection.
+		// This error does not violate ZooKeeper's guarantees. A paused server can execute a
+		// handshake that the client gave up on long ago, which moves the session away from the
+		// current connection.
 		return reply, errors.New("session moved")
 	}
 	return reply, fmt.Errorf("%w: %v returned error %d", errProtocol, reply.Op, reply.Code)
