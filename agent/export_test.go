@@ -65,7 +65,8 @@ func (a *Agent) Silence() map[string]time.Duration {
 // SilentFor returns the time without a response after which a server counts as unresponsive.
 func (a *Agent) SilentFor() time.Duration { return operator.SilentFor }
 
-// settledTags returns a copy of the agent's tags after its pending announcements, which could overwrite a test's change.
+// settledTags returns a copy of the agent's tags after it has sent its pending tag updates. An
+// update that was still pending could overwrite a change that the test makes next.
 func (a *Agent) settledTags() map[string]string {
 	a.cluster.AnnounceSync()
 	a.cluster.Tell()

@@ -48,9 +48,9 @@ func andMore(first string, count int) string {
 	return fmt.Sprintf("%q", first)
 }
 
-// zoneWarnings warns about each zone in which zone preference keeps traffic, but no instance has an
-// address family (IPv4 or IPv6) that other zones have. It checks all zones, not only the agent's
-// own, because operators rarely use an agent in the affected zone.
+// zoneWarnings warns if zone preference keeps traffic in a zone whose instances all lack IPv4, or
+// all lack IPv6, although other zones have that address family. It checks all zones, not only the
+// agent's own, because operators rarely use an agent in the affected zone.
 func zoneWarnings(d *health.Distribution) (warnings []string) {
 	has := map[string][2]bool{}
 	for _, s := range slices.Concat(d.Tiers...) {

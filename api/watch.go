@@ -233,8 +233,9 @@ func (w *watchSet) restOfState(c *call, b *streamStart, id eventID) error {
 	return nil
 }
 
-// catchUp appends the change events after b.index to b, and advances b.index. sent is the number of
-// watches whose events for the next log entry the client already has. Those events are skipped.
+// catchUp appends the change events after b.index to b, and advances b.index. One log entry can
+// cause an event for each watch, and the client may have received only some events of the next
+// entry. The argument sent says how many watches that covers, and catchUp skips their events.
 func (w *watchSet) catchUp(c *call, b *streamStart, sent int) error {
 	a, meta, err := w.changes(c.r.Context(), c.h.Store, w.options, max(b.index, 1), b.visibility)
 	if mvcc.CodeOf(err) == mvcc.TooLarge {

@@ -124,8 +124,9 @@ func (r *resolver) expandTemplate(pos Pos, path, text string) []string {
 	return strings.Fields(text)
 }
 
-// isAdditionalAddress reports whether the agent can work without the address in the key path. Hosts
-// that have no such address can then share a configuration file with hosts that have one.
+// isAdditionalAddress reports whether the agent can work without the address of a configuration
+// key, which the argument path names. Hosts that have no such address can then share a
+// configuration file with hosts that have one.
 func (r *resolver) isAdditionalAddress(path string) bool {
 	switch path {
 	case "advertise_addr_wan_ipv4", "advertise_addr_wan_ipv6":

@@ -101,8 +101,9 @@ func (r *record) candidate() candidate {
 	return candidate{name: r.name, at: r.addrPort(), meta: r.meta}
 }
 
-// resetIncarnation switches the record to a new run of the agent, and clears the leaves, reports
-// and contacts of the previous run.
+// resetIncarnation switches the record to a new run of the agent, and forgets what was known about
+// the previous run: whether it left the cluster, the reports of its failure, and when it was last
+// heard from.
 func (r *record) resetIncarnation(m meta) {
 	r.leaveAt, r.aliveAt, r.flags = 0, 0, 0
 	r.reports, r.crashed, r.lastReportAt = nil, false, 0

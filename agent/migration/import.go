@@ -19,8 +19,9 @@ type Import struct {
 	ACL           acl.Import       `codec:"ACL"`
 	Queries       []prepared.Query `codec:"Queries,omitempty"`
 	DeleteQueries []string         `codec:"DeleteQueries,omitempty"`
-	// Register is applied before Deregister. Both skip a node that exists and was not copied from
-	// Consul, because that node's agent may have joined Muster since the caller read the catalog.
+	// Register is applied before Deregister. Both skip an existing node that belongs to this
+	// cluster. That includes a copy from Consul whose agent has joined Muster since the caller read
+	// the catalog.
 	Register   []health.Register    `codec:"Register,omitempty"`
 	Deregister []catalog.Deregister `codec:"Deregister,omitempty"`
 }

@@ -78,8 +78,8 @@ func (w *webService) register(node string, port int) {
 	}
 }
 
-// poll reads the service with a token, as an agent that has the result have, which may be nil. It
-// returns the differences, and the result of applying them.
+// poll reads the service with a token, as a client agent would. The argument "have" is the result
+// that the agent already has, or nil. It returns the differences, and the result of applying them.
 func (w *webService) poll(token string, have *subscription.Result) ([]byte, *subscription.Result) {
 	w.t.Helper()
 	value, meta, err := w.store.Read(w.t.Context(), mvcc.ReadOptions{Token: token}, w.q)

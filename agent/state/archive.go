@@ -510,10 +510,10 @@ func (a *archiveReader) end() error {
 // Rehome returns a copy of v that can be restored into a cluster. The copy has the given cluster
 // ID, or no ID if cluster is zero, and belongs to no [Machine].
 //
-// The argument restored must lie between the highest index that the cluster has returned to clients
-// and the index of the restore itself. That index becomes the view's index and the minimum index of
-// every response. It also becomes the fencing token of every held lock, so that older tokens stay
-// invalid.
+// The second argument is an index. It must lie between the highest index that the cluster has
+// returned to clients and the index of the restore itself. The argument becomes the view's index
+// and the minimum index of every response. It also becomes the fencing token of every held lock, so
+// that older tokens stay invalid.
 func (v *View) Rehome(cluster ClusterID, restored uint64) *View {
 	tx := v.begin(newRowEncoder(), max(v.Index, restored), v.At)
 	if cluster == (ClusterID{}) {

@@ -85,8 +85,8 @@ func (v *View) restarts(service string) bool {
 }
 
 // StartOf returns the time at which the check c was registered, in Unix milliseconds. It returns
-// zero if the history does not include the registration, or if the registration continued a crash
-// loop. It implements [overview.Source.StartOf].
+// zero if the history does not include the registration, or if the check's instance only replaced
+// another that had crashed, as part of a crash loop. It implements [overview.Source.StartOf].
 func (v *View) StartOf(c *health.Check) int64 {
 	if v.history == nil {
 		return 0

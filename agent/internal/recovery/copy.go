@@ -159,8 +159,8 @@ func (m *Monitor) isOutdatedBy(twin Status) bool {
 	wroteNothing := last == m.OpenedIndex && !m.hasHadLeader()
 	// If this server has had a leader, it may have acknowledged writes that the twin lacks. That is
 	// most likely if this server started before the twin, because the client agents then connected
-	// to this server. It therefore stops only if it started recently, later than the twin, and its
-	// log is no longer than the twin's.
+	// to this server. This server therefore stops only under three conditions together: it started
+	// recently, it did not start before the twin, and its log is no longer than the twin's.
 	//
 	// There is a second reason not to stop a server that started before its twin. The old hosts of
 	// several moved servers may have formed a cluster. The twin would take the stopped server's

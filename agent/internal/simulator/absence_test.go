@@ -83,8 +83,9 @@ func (h *history) changeServers(r *rand.Rand) {
 	})
 }
 
-// relieve starts the lost server and immediately kills the server next, as a hasty rolling restart
-// would. In a cluster of three, a quorum remains only if the lost server is still a voter.
+// relieve starts the lost server and immediately kills another server, which is the argument next,
+// as a hasty rolling restart would. In a cluster of three, a quorum remains only if the lost server
+// is still a voter.
 func (h *history) relieve(next, lost *server) {
 	if h.ctx.Err() != nil {
 		return

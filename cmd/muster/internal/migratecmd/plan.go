@@ -68,8 +68,8 @@ func refuseFor(what string, lines []line) error {
 	return refusal(what + ":" + formatSubjects(lines))
 }
 
-// formatSubjects lists the objects in lines for an error message, one per line and at most
-// maxNamed.
+// formatSubjects formats the names of the first maxNamed objects of a report for an error message.
+// Each name is on its own line.
 func formatSubjects(lines []line) (text string) {
 	for _, l := range lines[:min(len(lines), maxNamed)] {
 		text += "\n  " + l.subject()

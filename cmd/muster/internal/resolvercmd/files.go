@@ -13,8 +13,9 @@ const (
 	stubPath   = "/etc/systemd/resolved.conf.d/muster-docker.conf"
 	dockerPath = "/etc/docker/daemon.json"
 
-	// linkAddress is the address of the interface muster0. It is in a range that is never routed (RFC 5737)
-	// and that an agent never advertises by default, unlike private and link-local addresses.
+	// linkAddress is the address of the interface muster0. It is in a range that is never routed
+	// (RFC 5737) and that an agent never advertises by default, unlike private and link-local
+	// addresses.
 	//
 	// The interface needs an address, because systemd-resolved ignores an interface without one.
 	// Containers can reach this address from any bridge network, whatever that network's subnet is.
