@@ -182,6 +182,35 @@ func TestServiceRecordsListTheMainAddressFirst(t *testing.T) {
 	}
 }
 
+// An instance can register a name in the agent's domain as its address. The SRV response then has
+// the main address of the node or instance behind that name.
+func TestHostNamesInOwnDomainLeadToTheMainAddress(t *testing.T) {
+	four, six, plain := dualStackNode(1, tagIPv4), dualStackNode(2, tagIPv6), &catalog.Node{Name: "plain", Address: "10.0.0.9"}
+	s := newServer(t, lookupIn([]health.Entry{
+		instance(four, catalog.Service{Name: "db", Port: 1}),
+		instance(plain, catalog.Service{Name: "node-four", Port: 1, Address: four.Name + ".node.consul"}),
+		instance(plain, catalog.Service{Name: "node-six", Port: 1, Address: six.Name + ".node.consul"}),
+		instance(plain, catalog.Service{Name: "via-db", Port: 1, Address: "db.service.consul"}),
+		instance(plain, catalog.Service{Name: "chain", Port: 1, Address: "node-four.service.consul"}),
+	}, four, six))
+	for _, c := range []struct{ service, client, want string }{
+		{"node-four", "192.0.2.9", "A"},
+		{"node-four", "2001:db8::9", "AAAA"},
+		{"node-six", "192.0.2.9", "AAAA"},
+		{"via-db", "2001:db8::9", "AAAA"},
+		{"via-db", "192.0.2.9", "A"}, // must not reuse the plan of the previous query
+		{"chain", "192.0.2.9", "A"},
+	} {
+		ctx := context.WithValue(t.Context(), clientKey{}, netip.MustParseAddr(c.client))
+		if got := glueTypes(s.Answer(ctx, question(c.service+".service.consul", "SRV"), TCP)); got != c.want {
+			t.Errorf("%s from %s: the additional addresses are %q, want %q", c.service, c.client, got, c.want)
+		}
+	}
+	if got := s.Answer(t.Context(), question("db.service.consul", "ANY"), TCP).Answer; len(got) != 1 || got[0].Header().Rrtype != dns.TypeAAAA {
+		t.Errorf("an ANY query got %v, want the IPv6 address", got)
+	}
+}
+
 // At every size, a reply has as many SRV records as it would have without the second addresses. It
 // has all of those addresses or none, and drops the metadata for them.
 func TestSecondAddressesCostNoServiceRecord(t *testing.T) {
