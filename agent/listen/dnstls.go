@@ -45,7 +45,7 @@ func (d *dnsTLSLimit) admit(conn net.Conn) net.Conn {
 	if !admitted {
 		d.open.Add(-1)
 		d.warnings.Do(func() {
-			d.logger.Warn("refused a connection for DNS over TLS: this address has too many of the open connections",
+			d.logger.Warn("refused a connection for DNS over TLS: "+d.explainRefusal(free),
 				"from", conn.RemoteAddr().String(), "open", others, "limit", d.limit)
 		})
 		return nil
@@ -54,4 +54,17 @@ func (d *dnsTLSLimit) admit(conn net.Conn) net.Conn {
 		d.byClient.Remove(client)
 		d.open.Add(-1)
 	})
+}
+
+// explainRefusal returns the cause and the remedy for a connection that was refused while the given
+// number of connections was free.
+func (d *dnsTLSLimit) explainRefusal(free int) string {
+	cause := "this address has too many of the open connections"
+	if free <= 0 {
+		cause = "the limit of open connections is reached"
+	}
+	if d.limit < maxDNSTLSConns {
+		return cause + "; raise the agent's limit of open files, or have the clients keep fewer connections"
+	}
+	return cause + "; have the clients keep fewer connections, or spread the clients over more agents"
 }

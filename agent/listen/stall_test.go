@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -216,3 +217,35 @@ func TestDNSTLSLimitLeavesRoomForOtherAddresses(t *testing.T) {
 		}
 	}
 }
+
+func TestDNSTLSRefusalNamesItsCauseAndRemedy(t *testing.T) {
+	for _, c := range []struct {
+		fileLimit uint64
+		// addresses is the number of addresses that connect in turn until one is refused.
+		addresses int
+		want      string
+	}{
+		{1024, 1, "this address has too many of the open connections; raise the agent's limit of open files"},
+		{0, 1, "this address has too many of the open connections; have the clients keep fewer"},
+		{1024, maxDNSTLSConns, "the limit of open connections is reached; raise the agent's limit of open files"},
+		{0, maxDNSTLSConns, "the limit of open connections is reached; have the clients keep fewer"},
+	} {
+		var logged strings.Builder
+		limit := newDNSTLSLimit(c.fileLimit, slog.New(slog.NewTextHandler(&logged, nil)))
+		for i := 0; i <= maxDNSTLSConns && logged.Len() == 0; i++ {
+			host := i % c.addresses
+			limit.admit(remoteConn{from: net.IPv4(10, 0, byte(host>>8), byte(host))})
+		}
+		if !strings.Contains(logged.String(), c.want) {
+			t.Errorf("%+v: the log has %q", c, logged.String())
+		}
+	}
+}
+
+// remoteConn is a connection that has only a remote address.
+type remoteConn struct {
+	net.Conn
+	from net.IP
+}
+
+func (c remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: c.from, Port: 1} }
