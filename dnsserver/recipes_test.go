@@ -137,6 +137,13 @@ include: %q
 		{"coredns", func(_, own string) map[string]string {
 			return map[string]string{"Corefile": sample(t, "Corefile", "127.0.0.1:8600", muster.udp, "consul {", "consul:"+own+" {", "\n. {", "\n.:"+own+" {", "/etc/resolv.conf", muster.udp)}
 		}, func(folder, _ string) []string { return []string{"-conf", folder + "/Corefile"} }, byWeight},
+		{"kresd", func(_, _ string) map[string]string {
+			// Without these lines, Knot Resolver would query the root name servers when it starts.
+			const offline = "modules.unload('priming')\nmodules.unload('detect_time_skew')\ntrust_anchors.remove('.')\n"
+			return map[string]string{"kresd.conf": offline + sample(t, "kresd.conf", "127.0.0.1@8600", host+"@"+port)}
+		}, func(folder, own string) []string {
+			return []string{"--noninteractive", "--addr=127.0.0.1@" + own, "--config=" + folder + "/kresd.conf", folder}
+		}, byWeight},
 		{"nginx", func(folder, own string) map[string]string {
 			_, instance, _ := strings.Cut(strings.TrimPrefix(web.URL, "http://"), ":")
 			text := sample(t, "nginx.conf", "127.0.0.1:8600", muster.udp, "listen 127.0.0.1:8080", "listen 127.0.0.1:"+own, "$web:9001", "$web:"+instance)
