@@ -49,6 +49,10 @@ func TestPortsByName(t *testing.T) {
 			t.Errorf("%q: the LAN and WAN ports are %v, want %v", name, got, want)
 		}
 	}
+	s.TaggedAddresses["wan"] = ServiceAddress{Address: "192.0.2.1"}
+	if got := s.WANPortNamed("http"); got != 80 {
+		t.Errorf("with a WAN address that has no port, the WAN port is %d, want 80", got)
+	}
 	if got := s.Ports.WithDefault(443).String(); got != "grpc=90,http=443,alias=80" || s.Ports.Default() != 80 {
 		t.Errorf("the translated ports are %s, and the original ones %s", got, s.Ports)
 	}
