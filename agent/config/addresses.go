@@ -393,7 +393,7 @@ func (r *resolver) client(what, name string, port int, unix bool) (at []listener
 		}
 	}
 	wildcard := slices.IndexFunc(at, func(l listener) bool { return l.at.Addr().IsUnspecified() })
-	if wildcard < 0 || len(at) == 1 {
+	if wildcard < 0 || len(at) == 1 || r.socketUnit {
 		return at, sockets
 	}
 	if r.text(path) == "" {

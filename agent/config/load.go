@@ -73,7 +73,10 @@ func load(s Sources, h host) (*Config, error) {
 		all = merge(all, fragment(builtIn, devDefaults, errs)) // stand in for the unknown agent settings
 	}
 
-	r := &resolver{in: all, host: h, errs: errs, partial: partial, out: &Config{Dev: s.Dev || partial, Files: names, Warnings: slices.Concat(files.warnings, errs.warnings)}}
+	r := &resolver{
+		in: all, host: h, errs: errs, partial: partial, socketUnit: s.SocketUnit,
+		out: &Config{Dev: s.Dev || partial, Files: names, Warnings: slices.Concat(files.warnings, errs.warnings)},
+	}
 	s.env.image.chooseAddress(r)
 	r.resolve()
 	s.env.applyRestartSignal(r)

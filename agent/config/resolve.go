@@ -38,6 +38,8 @@ type resolver struct {
 	// partial is set if the sources define only services and checks. The other settings of the
 	// agent that will load them are then unknown.
 	partial bool
+	// socketUnit is the value of [Sources.SocketUnit].
+	socketUnit bool
 	// aliases collects the alias checks that mirror the health of a service on this agent.
 	aliases []alias
 	// wildcardLists holds the keys that [resolver.refuseWildcardList] has reported.

@@ -30,6 +30,9 @@ type Sources struct {
 	// Format forces the format of all files to "hcl" or "json". If it is empty, each file's
 	// extension selects the format.
 	Format string
+	// SocketUnit is set if a systemd socket unit has passed sockets to the agent. Such a unit can
+	// combine a wildcard address with other addresses, which the agent cannot bind itself.
+	SocketUnit bool
 	// partial accepts files that define only services and checks.
 	partial bool
 	// env holds the environment variables that affect the configuration. [Flags.Sources] sets it.

@@ -61,6 +61,8 @@ func startAgent(options agent.Options) (process, error) {
 type agentRunner struct {
 	flags *config.Flags
 	start startFunc
+	// socketUnit is set if a systemd socket unit has passed sockets to this process.
+	socketUnit bool
 }
 
 func (r *agentRunner) Define(flags *flag.FlagSet) { r.flags = config.RegisterFlags(flags) }
@@ -108,7 +110,9 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 
 // prepare loads the configuration, prints the banner and creates the agent.
 func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*lifecycle, error) {
-	inherited := listen.Inherit(systemd.TakeSockets())
+	stored, activated := systemd.TakeSockets()
+	r.socketUnit = len(activated) > 0
+	inherited := listen.Inherit(stored, activated)
 	defer inherited.Release()
 	status, err := signalStatus()
 	if err != nil {
@@ -190,7 +194,9 @@ func (r *agentRunner) watch(ctx context.Context, cfg *config.Config) <-chan stru
 
 // load reads the current contents of all configuration sources.
 func (r *agentRunner) load() (*config.Config, error) {
-	return config.Load(r.flags.Sources())
+	sources := r.flags.Sources()
+	sources.SocketUnit = r.socketUnit
+	return config.Load(sources)
 }
 
 // printStartError prints a fatal error with the prefix that Consul uses.
