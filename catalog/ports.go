@@ -8,10 +8,6 @@ import (
 	"unicode"
 )
 
-// MaxPorts is the maximum number of named ports of one instance. Every response that lists the
-// instance repeats its ports.
-const MaxPorts = 64
-
 // NamedPort is one of several ports on which an instance listens.
 type NamedPort struct {
 	// Name is unique within the instance, without regard to letter case.
