@@ -129,12 +129,13 @@ func (r *rejoiner) reassert(ctx context.Context, now time.Time) {
 	}
 }
 
-// visitServers makes a server with a new address exchange state with the other servers of its
-// datacenter. Gossip can miss the leader, which would then not replicate to the new address until a
-// periodic exchange. If a server still lists the old address, its response starts reassert again.
-// The caller must hold the table's mutex.
+// visitServers makes an agent with a new address exchange state with the servers of its datacenter,
+// because gossip can miss the leader. Until a periodic exchange, such a leader would not replicate
+// to a server that has moved, and would keep the instances of a client agent that has moved out of
+// discovery. If a server still lists the old address, its response starts reassert again. The
+// caller must hold the table's mutex.
 func (r *rejoiner) visitServers() {
-	if !r.self.server || r.self.wan || r.table.leaving {
+	if r.self.wan || r.table.leaving {
 		return
 	}
 	for _, s := range r.table.servers.alive(r.self.name) {

@@ -340,7 +340,27 @@ func correctAddresses(r *rollout) {
 	// for a lost address.
 	r.expect(2)
 	r.whileStopped(r.Clients[0], func() {}, host("x2"))
+	awaitNewAddress(r, r.Clients[0])
 	r.whileStopped(r.Leader(), func() {}, host("x3"))
+}
+
+// awaitNewAddress waits until every server lists an agent as alive at its current address. A server
+// that has missed the agent's departure first needs a few seconds to find the old address dead. If
+// that server became the leader in the meantime, it would remove the agent's instances.
+func awaitNewAddress(r *rollout, moved *agenttest.Agent) {
+	type member struct {
+		Name, Addr string
+		Status     int
+	}
+	var self struct{ Member member }
+	r.must(moved.GetJSON(r.t.Context(), "/v1/agent/self", &self))
+	for _, server := range r.Servers {
+		r.Eventually("the server knows the new address", func() error {
+			var members []member
+			err := server.GetJSON(r.t.Context(), "/v1/agent/members", &members)
+			return integration.Check(err == nil && slices.Contains(members, self.Member), "got %+v, %v", members, err)
+		})
+	}
 }
 
 func replaceDataDirs(r *rollout) {
