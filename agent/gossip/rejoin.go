@@ -138,6 +138,11 @@ func (r *rejoiner) visitServers() {
 	if r.self.wan || r.table.leaving {
 		return
 	}
+	// The visits repeat until each server has probed the old address, and a server probes one member
+	// per second. In a large pool, client agents would therefore burden the servers for many minutes.
+	if !r.self.server && r.table.living() > smallPool {
+		return
+	}
 	for _, s := range r.table.servers.alive(r.self.name) {
 		at := s.addrPort()
 		r.tasks.run(func() {

@@ -3,6 +3,7 @@ package gossip
 import (
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,6 +45,53 @@ func TestMovedAgentReachesAServerThatMissedTheGossip(t *testing.T) {
 						t.Fatalf("the first server does not know the address %s: %+v", moved.Addr(), members)
 					}
 					_ = moved.Close()
+				}
+			})
+		})
+	}
+}
+
+// countingSockets counts the streams that a pool opens.
+type countingSockets struct {
+	memorySockets
+	streams *atomic.Int32
+}
+
+func (s countingSockets) Stream(_, _ netip.AddrPort) error {
+	s.streams.Add(1)
+	return nil
+}
+
+func TestOnlyServersVisitTheServersOfALargePool(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		members int
+		role    func(*Config)
+		visits  bool
+	}{
+		"client agent in a small pool": {smallPool, func(*Config) {}, true},
+		"client agent in a large pool": {smallPool + 1, func(*Config) {}, false},
+		"server in a large pool":       {smallPool + 1, server, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var streams atomic.Int32
+				v, hosts := newVirtualPool(t, c.members-1)
+				moved := v.open(99, c.role, func(cfg *Config) {
+					cfg.Filter = countingSockets{cfg.Filter.(memorySockets), &streams}
+				})
+				if _, err := moved.Join(t.Context(), []string{hosts[0].Addr().String()}); err != nil {
+					t.Fatal(err)
+				}
+				untilLive(t, c.members, moved)
+				synctest.Wait()
+				before := streams.Load()
+				moved.table.mu.Lock()
+				moved.rejoiner.visitServers()
+				moved.table.mu.Unlock()
+				synctest.Wait()
+				if visits := streams.Load() > before; visits != c.visits {
+					t.Errorf("the agent visits the server: %t, want %t", visits, c.visits)
 				}
 			})
 		})
