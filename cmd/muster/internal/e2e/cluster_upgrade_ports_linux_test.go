@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/membership"
 )
 
 // upgradeWithNamedPorts registers named ports while a server of the last release without them is
@@ -31,6 +33,7 @@ func upgradeWithNamedPorts(t *testing.T, released string) {
 		restart(a, next)
 	}
 	restart(last, released)
+	awaitKnownVersion(t, last, append([]*proctest.Agent{upgraded}, c.Servers...))
 
 	// The instance "edited" is in the catalog before it gets its ports, and must stay there.
 	if err := upgraded.Client.Agent().ServiceRegister(&api.AgentServiceRegistration{ID: "edited", Name: "web", Address: "127.0.0.1", Port: 1}); err != nil {
@@ -62,4 +65,31 @@ func upgradeWithNamedPorts(t *testing.T, released string) {
 	if code := refusing.Wait(t); code == 0 || !strings.Contains(refusing.Output(), "needs a newer Muster") {
 		t.Errorf("after a rollback, the server exits with %d:\n%s", code, refusing.Output())
 	}
+}
+
+// awaitKnownVersion waits until the observers list the protocol version that a restarted server
+// announces. Until gossip has spread that version, the leader assumes the server's previous one.
+func awaitKnownVersion(t *testing.T, server *proctest.Agent, observers []*proctest.Agent) {
+	t.Helper()
+	eventually(t, settleLimit, "the agents know the server's protocol version", func(ctx context.Context) error {
+		var self struct{ Member api.AgentMember }
+		if err := server.Get(ctx, "/v1/agent/self", &self); err != nil {
+			return err
+		}
+		want := self.Member.Tags[membership.VersionTag]
+		if want == "" {
+			return fmt.Errorf("%s announces no version: %+v", server.Name, self.Member)
+		}
+		for _, observer := range observers {
+			var members []api.AgentMember
+			if err := observer.Get(ctx, "/v1/agent/members", &members); err != nil {
+				return err
+			}
+			current := func(m api.AgentMember) bool { return m.Name == server.Name && m.Tags[membership.VersionTag] == want }
+			if !slices.ContainsFunc(members, current) {
+				return fmt.Errorf("%s lists %+v, want %s with version %s", observer.Name, members, server.Name, want)
+			}
+		}
+		return nil
+	})
 }
