@@ -130,10 +130,10 @@ func (r *rejoiner) reassert(ctx context.Context, now time.Time) {
 }
 
 // visitServers makes an agent with a new address exchange state with the servers of its datacenter,
-// because gossip can miss the leader. Until a periodic exchange, such a leader would not replicate
-// to a server that has moved, and would keep the instances of a client agent that has moved out of
-// discovery. If a server still lists the old address, its response starts reassert again. The
-// caller must hold the table's mutex.
+// because gossip can miss the leader. A leader that does not know the new address cannot replicate
+// to a moved server, and leaves a moved client agent's instances out of discovery. If a server
+// still lists the old address, its response starts reassert again. The caller must hold the table's
+// mutex.
 func (r *rejoiner) visitServers() {
 	if r.self.wan || r.table.leaving {
 		return
