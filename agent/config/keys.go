@@ -150,7 +150,7 @@ var agentKeys = []Key{
 	{Path: "client_addr", Type: String, Flag: "client", Usage: "space-separated `addresses` to bind for HTTP, HTTPS and DNS"},
 	{Path: "advertise_addr", Type: String, Flag: "advertise", Usage: "`address` advertised to other agents"},
 	{Path: "advertise_addr_ipv4", Type: String, Usage: "IPv4 address advertised to other agents"},
-	{Path: "advertise_addr_ipv6", Type: String, Usage: "IPv6 address advertised to other agents"},
+	{Path: "advertise_addr_ipv6", Type: String, Usage: "IPv6 address advertised to other agents. If a template gives no address, the agent logs a warning and starts without one, so the same file also works on hosts without IPv6"},
 	{Path: "advertise_addr_wan", Type: String, Flag: "advertise-wan", Usage: "`address` advertised to other datacenters"},
 	{Path: "advertise_addr_wan_ipv4", Type: String, Usage: "IPv4 address advertised to other datacenters"},
 	{Path: "advertise_addr_wan_ipv6", Type: String, Usage: "IPv6 address advertised to other datacenters"},
