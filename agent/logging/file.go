@@ -48,8 +48,8 @@ type rotatedFile struct {
 }
 
 // OpenFile opens the log file for appending. If another program moves or deletes the file, the
-// writer creates it again. If the path names a device or a pipe, the writer writes to it directly
-// and never rotates it.
+// writer creates it again. If the path names a device or a pipe, the writer is a [Queue] that
+// never rotates it.
 func OpenFile(cfg FileConfig) (io.WriteCloser, error) {
 	var log io.WriteCloser
 	place, err := files.Find(cfg.Path)
@@ -65,6 +65,26 @@ func OpenFile(cfg FileConfig) (io.WriteCloser, error) {
 		return nil, fmt.Errorf("cannot open the log file (see log_file): %w", err)
 	}
 	return log, nil
+}
+
+// OpenQueuedFile is like [OpenFile], but also puts a [Queue] in front of a regular file, whose disk
+// can hang. Closing the queue closes the file.
+func OpenQueuedFile(cfg FileConfig) (*Queue, error) {
+	log, err := OpenFile(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if q, ok := log.(*Queue); ok { // a device or a pipe
+		return q, nil
+	}
+	return queueFile(log, cfg), nil
+}
+
+// queueFile returns a queue that writes to the log file, and closes it at the end.
+func queueFile(file io.WriteCloser, cfg FileConfig) *Queue {
+	q := NewQueue("log_file", file, cfg.JSON)
+	q.end = func() { _ = file.Close() } // an error could only be reported to this very log
+	return q
 }
 
 // open resolves the configured path again, and opens or creates the file there.

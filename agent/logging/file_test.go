@@ -222,7 +222,7 @@ func TestLogIntoAPipe(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	for range 2 * maxQueuedLines {
+	for range 2 * maxQueuedBytes / 1000 {
 		write(strings.Repeat("x", 999) + "\n")
 	}
 	for range 2 {

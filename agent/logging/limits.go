@@ -5,9 +5,16 @@ import "time"
 const (
 	// rotateRetry is the delay before a failed rotation is tried again.
 	rotateRetry = time.Minute
-	// maxQueuedLines is the maximum number of lines queued for syslog, or for a log file that is a
-	// pipe or a device. Further lines are dropped, so that a stalled reader cannot block the agent.
-	maxQueuedLines = 1024
+	// maxWait is how far a destination may be behind before callers stop waiting for it. It is far
+	// below the election timeout, because Raft logs during an election.
+	maxWait = 50 * time.Millisecond
+	// stalledAfter is how far a destination must be behind to be reported as stalled.
+	stalledAfter = 5 * time.Second
+	// maxQueuedBytes limits the memory for the lines that one destination has not accepted yet. It
+	// holds 100,000 lines of average length, so that a reader may pause during such a burst. Each
+	// line counts as its length plus lineOverhead.
+	maxQueuedBytes = 16 << 20
+	lineOverhead   = 24
 	// drainLimit is how long closing a log waits for its queued lines to be written.
 	drainLimit = time.Second
 	// readerRetry is the pause between attempts to find a reader of a named pipe.

@@ -11,6 +11,7 @@ import (
 	"io"
 	"log/slog"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -29,14 +30,25 @@ const rootComponent = "agent"
 //	2006-01-02T15:04:05.000Z [INFO]  agent.server: text: key=value key2="two words"
 //
 // or, with asJSON, as one object on a line. It leaves out messages below level,
-// which may change while the agent runs.
+// which may change while the agent runs. The logger waits for w without a limit,
+// unless each destination of w has a [Queue].
 func New(w io.Writer, level slog.Leveler, asJSON bool) *slog.Logger {
-	return slog.New(&lineHandler{out: &lockedWriter{w: w}, level: level, json: asJSON, component: rootComponent})
+	if slices.ContainsFunc(destinations(w), needsLock) {
+		w = &lockedWriter{w: w}
+	}
+	return slog.New(&lineHandler{out: w, level: level, json: asJSON, component: rootComponent})
 }
 
 // levelWriter is implemented by writers that need each message's level, such as syslog.
 type levelWriter interface {
 	WriteLevel(level slog.Level, b []byte) (int, error)
+}
+
+// needsLock reports whether concurrent writes to a destination must take turns. A queue orders its
+// lines by itself. Behind a lock, the waits of its callers would add up.
+func needsLock(destination io.Writer) bool {
+	_, hasQueue := destination.(queued)
+	return !hasQueue
 }
 
 // lockedWriter writes one line at a time. All handlers of a logger share one.
@@ -45,11 +57,14 @@ type lockedWriter struct {
 	w  io.Writer
 }
 
-func (l *lockedWriter) write(level slog.Level, b []byte) error {
+// Write writes a message at the info level, because its real level is unknown.
+func (l *lockedWriter) Write(b []byte) (int, error) { return l.WriteLevel(slog.LevelInfo, b) }
+
+// WriteLevel writes a message when no other message is being written.
+func (l *lockedWriter) WriteLevel(level slog.Level, b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, err := writeLevel(l.w, level, b)
-	return err
+	return writeLevel(l.w, level, b)
 }
 
 func writeLevel(w io.Writer, level slog.Level, b []byte) (int, error) {
@@ -70,6 +85,14 @@ func Tee(all ...io.Writer) io.Writer {
 
 type tee []io.Writer
 
+// destinations returns the writers of a result of [Tee].
+func destinations(w io.Writer) []io.Writer {
+	if all, ok := w.(tee); ok {
+		return all
+	}
+	return []io.Writer{w}
+}
+
 // Write writes a message at the info level, because its real level is unknown.
 func (t tee) Write(b []byte) (int, error) { return t.WriteLevel(slog.LevelInfo, b) }
 
@@ -84,7 +107,7 @@ func (t tee) WriteLevel(level slog.Level, b []byte) (int, error) {
 }
 
 type lineHandler struct {
-	out       *lockedWriter
+	out       io.Writer // safe for concurrent use
 	level     slog.Leveler
 	json      bool
 	component string
@@ -121,7 +144,8 @@ func (h *lineHandler) WithGroup(name string) slog.Handler {
 
 // Handle writes one line.
 func (h *lineHandler) Handle(_ context.Context, r slog.Record) error {
-	return h.out.write(r.Level, h.render(r, h.json))
+	_, err := writeLevel(h.out, r.Level, h.render(r, h.json))
+	return err
 }
 
 // render formats a log record as one line of text or JSON, including the final newline.

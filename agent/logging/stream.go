@@ -10,21 +10,18 @@ import (
 )
 
 // stream is a log destination that is a device, a pipe, or one of the process's descriptors, such
-// as /dev/stdout. It is never rotated, and never blocks the agent. Lines are dropped while the
-// reader is too slow, or while there is no reader.
+// as /dev/stdout. It is never rotated. Lines are dropped while there is no reader.
 type stream struct {
-	*queue
 	path string
 	file io.WriteCloser // nil until there is a reader; only the queue's goroutine uses it
 }
 
-func openStream(cfg FileConfig) (*stream, error) {
+func openStream(cfg FileConfig) (*Queue, error) {
 	s := &stream{path: cfg.Path}
 	if err := s.open(); err != nil && !errors.Is(err, syscall.ENXIO) { // ENXIO: the pipe has no reader yet
 		return nil, err
 	}
-	s.queue = newQueue(s.write, s.end, func(n int) line { return line{text: string(droppedLine(n, cfg.JSON))} })
-	return s, nil
+	return queueFile(s, cfg), nil
 }
 
 // openDevice opens a device or pipe for writing. It does not wait for a reader, and does not make a
@@ -63,36 +60,31 @@ func (s *stream) open() error {
 	return err
 }
 
-// Write queues one message.
-func (s *stream) Write(b []byte) (int, error) {
-	s.put(line{text: string(b)})
-	return len(b), nil
-}
-
-// write writes one line. If the pipe's reader has gone, write tries to reopen the path for every
+// Write writes one line. If the pipe's reader has gone, Write tries to reopen the path for every
 // line, because a new reader may have arrived, possibly on a re-created pipe.
 //
 // The old descriptor stays open until reopening succeeds. A reader that opens the pipe in the
 // meantime therefore finds a writer, instead of reading end-of-file.
-func (s *stream) write(l line) {
+func (s *stream) Write(b []byte) (int, error) {
 	before := s.file
 	if before != nil {
-		if _, err := io.WriteString(before, l.text); err == nil {
-			return
+		if n, err := before.Write(b); err == nil {
+			return n, nil
 		}
 	}
-	if s.open() != nil {
-		return
+	if err := s.open(); err != nil {
+		return 0, err
 	}
 	if before != nil {
 		_ = before.Close() // an error could only be reported to this very log
 	}
-	_, _ = io.WriteString(s.file, l.text) // if the new reader has gone too, drop the line
+	return s.file.Write(b)
 }
 
-func (s *stream) end() {
-	if s.file != nil {
-		_ = s.file.Close() // an error could only be reported to this very log
-		s.file = nil
+// Close closes the descriptor, if there is one.
+func (s *stream) Close() error {
+	if s.file == nil {
+		return nil
 	}
+	return s.file.Close()
 }

@@ -1,9 +1,9 @@
 package logging
 
 import (
+	"bytes"
 	"log/slog"
 	"strconv"
-	"strings"
 )
 
 // SyslogIdent is the agent's program name in syslog. It is "consul" because existing rules on log
@@ -16,12 +16,9 @@ type systemLog interface {
 	close() error
 }
 
-// Syslog writes messages to syslog without blocking. If syslog does not keep up, messages are
+// Syslog writes messages to syslog through a [Queue]. If syslog stalls for long, messages are
 // dropped, and a later message says how many.
-type Syslog struct {
-	*queue
-	to systemLog
-}
+type Syslog struct{ lines *Queue }
 
 // OpenSyslog connects to syslog. facility is a value of the syslog_facility setting, such as
 // "LOCAL0".
@@ -35,21 +32,29 @@ func OpenSyslog(facility string) (*Syslog, error) {
 
 func newSyslog(to systemLog) *Syslog {
 	// Ignore errors from syslog, because there is nowhere to report them.
-	write := func(l line) { _ = to.write(l.level, l.text) }
-	end := func() { _ = to.close() }
-	dropped := func(n int) line { return line{slog.LevelWarn, PhraseLinesDropped + ": lines=" + strconv.Itoa(n)} }
-	return &Syslog{newQueue(write, end, dropped), to}
+	return &Syslog{&Queue{
+		name:    "syslog",
+		write:   func(l line) { _ = to.write(l.level, l.text) },
+		end:     func() { _ = to.close() },
+		dropped: func(n int) line { return line{slog.LevelWarn, PhraseLinesDropped + ": lines=" + strconv.Itoa(n)} },
+	}}
 }
 
-// WriteLevel queues a message. It removes the leading timestamp, because syslog adds its own.
+// WriteLevel writes a message. It removes the leading timestamp, because syslog adds its own.
 func (s *Syslog) WriteLevel(level slog.Level, b []byte) (int, error) {
-	text := strings.TrimSuffix(string(b), "\n")
-	if first, rest, ok := strings.Cut(text, " "); ok && strings.HasSuffix(first, "Z") {
+	text := bytes.TrimSuffix(b, []byte("\n"))
+	if first, rest, ok := bytes.Cut(text, []byte(" ")); ok && bytes.HasSuffix(first, []byte("Z")) {
 		text = rest
 	}
-	s.put(line{level, text})
-	return len(b), nil
+	_, err := s.lines.WriteLevel(level, text)
+	return len(b), err
 }
 
 // Write writes a message at the info level, because its real level is unknown.
 func (s *Syslog) Write(b []byte) (int, error) { return s.WriteLevel(slog.LevelInfo, b) }
+
+// Close waits briefly for the queued messages, and closes the connection. It may be called more
+// than once.
+func (s *Syslog) Close() error { return s.lines.Close() }
+
+func (s *Syslog) queue() *Queue { return s.lines }

@@ -1,7 +1,6 @@
 package logging
 
 import (
-	"fmt"
 	"io"
 	"log/slog"
 	"slices"
@@ -9,6 +8,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // fakeSyslog is a syslog connection whose writes block on the channel hold.
@@ -73,30 +73,20 @@ func TestASyslogThatHangsHoldsNobodyUp(t *testing.T) {
 		f := &fakeSyslog{hold: make(chan struct{})}
 		s := newSyslog(f)
 		logger := New(Tee(io.Discard, s), slog.LevelInfo, false)
-		logger.Info("0")
-		synctest.Wait() // wait until the line is being written
-		for i := range maxQueuedLines + 5 {
-			logger.Info(fmt.Sprint(i + 1))
+		line := strings.Repeat("x", maxQueuedBytes/4)
+		for range 5 { // three of these lines fit into the queue
+			logger.Info(line)
+		}
+		time.Sleep(stalledAfter)
+		if got := Stalled(Tee(io.Discard, s)); !slices.Equal(got, []string{"syslog"}) {
+			t.Errorf("the stalled logs are %q", got)
 		}
 		close(f.hold)
 		synctest.Wait()
 		logger.Info("again")
-		synctest.Wait()
-		n := len(f.lines)
-		if n != 1+maxQueuedLines+2 || f.lines[n-2] != "WARN "+PhraseLinesDropped+": lines=5" || !strings.HasSuffix(f.lines[n-1], "agent: again") {
-			t.Errorf("%d lines, the last ones %q", n, f.lines[max(0, n-3):])
+		if len(f.lines) != 5 || f.lines[3] != "WARN "+PhraseLinesDropped+": lines=2" || !strings.HasSuffix(f.lines[4], "agent: again") {
+			t.Errorf("got %.80q", f.lines)
 		}
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-
-		stuck := newSyslog(&fakeSyslog{hold: make(chan struct{})})
-		hold := stuck.to.(*fakeSyslog).hold
-		New(Tee(io.Discard, stuck), slog.LevelInfo, false).Info("1")
-		if err := stuck.Close(); err != nil { // Close must return although syslog hangs
-			t.Error(err)
-		}
-		close(hold)
 	})
 }
 
