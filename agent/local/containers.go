@@ -85,8 +85,8 @@ func (r *Registry) RemoveContainer(serviceID string) error {
 // Before the first [Registry.Load], it returns the last status that the agent's previous process
 // saved.
 func (r *Registry) ContainerStatus(checkID string) health.Status {
-	r.change.RLock()
-	defer r.change.RUnlock()
+	r.change.Lock()
+	defer r.change.Unlock()
 	if c := r.Check(checkID); c != nil {
 		return c.Status
 	}

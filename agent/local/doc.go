@@ -11,7 +11,7 @@
 //
 //   - table (table.go, entry.go, due.go): the current registrations, check states and pending
 //     catalog updates. It does no I/O.
-//   - store (store.go, record.go, journal.go): the files in the data directory.
+//   - store (store.go, record.go, journal.go, saver.go): the files in the data directory.
 //   - plan (plan.go): an atomic change to both the table and the store. [Registry] builds plans
 //     from API requests (register.go), the configuration (load.go) and containers (containers.go).
 //     A plan must fit the agent's memory limit (memory.go). collisions.go handles instances that

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/muster-sd/muster/agent/incident"
 )
@@ -21,6 +22,8 @@ import (
 // either complete or without effect. If apply fails, the previous files are restored, at the latest
 // before the next edit. If the edits change no file, apply does not wait for the disk.
 func (s *store) apply(edits ...*edit) error {
+	s.editing.Store(new(time.Now()))
+	defer s.editing.Store(nil)
 	var all, journal edit
 	for _, e := range edits {
 		if len(e.files) == 0 {
@@ -53,6 +56,15 @@ func (s *store) apply(edits ...*edit) error {
 		s.logger.Error("cannot remove the journal of a registration", "error", failure)
 	}
 	return err
+}
+
+// DiskWait returns how long the change of registrations that is being written has been waiting for
+// the disk. Later changes wait behind that change. It returns zero if no change is being written.
+func (r *Registry) DiskWait() time.Duration {
+	if began := r.store.editing.Load(); began != nil {
+		return time.Since(*began)
+	}
+	return 0
 }
 
 // makeDurable cleans up before a new edit, so that the files on disk durably match the last

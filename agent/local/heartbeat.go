@@ -50,7 +50,7 @@ func (s *store) beat() {
 	// Create the file if it is missing. Replace it if another user owns it, because only a file's
 	// owner may set its times.
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-		err = errors.Join(writeQuick(path, nil), os.Chtimes(path, time.Time{}, time.Now()))
+		err = errors.Join(s.writeQuick(path, nil), os.Chtimes(path, time.Time{}, time.Now()))
 	}
 	if err != nil {
 		s.logger.Debug("cannot record that the checks are running", "error", err)

@@ -140,6 +140,10 @@ const (
 	// known with that precision.
 	maxDowntime       = 10 * time.Second
 	heartbeatInterval = time.Second
+	// maxSaveWait is how long a client's request waits until a check result or a tag record is
+	// saved. saveLanes is how many of these files are written at once.
+	maxSaveWait = 500 * time.Millisecond
+	saveLanes   = 32
 	// deniedStagger, multiplied by the cluster size and the number of denied writes, is the minimum
 	// delay before an agent retries writes that ACLs have denied. Even if all agents are denied
 	// alike, the servers then receive at most 1,000 retries per second.

@@ -12,8 +12,8 @@ import (
 // early where a fresh result is needed; see [check.Runner.Recheck]. If serviceID is empty, it
 // covers all checks of this agent. The result is keyed by check ID.
 func (r *Registry) Recheck(serviceID string, since time.Time) map[string]check.Finding {
-	r.change.RLock()
-	defer r.change.RUnlock()
+	r.switching.RLock()
+	defer r.switching.RUnlock()
 	ids, unsynced := r.table.toRecheck(serviceID)
 	findings := make(map[string]check.Finding, len(ids))
 	for i, id := range ids {
@@ -53,8 +53,8 @@ func (t *table) toRecheck(serviceID string) (ids []string, unsynced map[string]b
 // worst finding among the instance's checks. followed holds the alias checks that were already
 // visited, which ends the recursion if they form a cycle.
 //
-// The caller must hold r.change. It must not hold the table's lock, because a TTL check takes that
-// lock while holding its own, and the opposite order could deadlock.
+// The caller must hold r.switching. It must not hold the table's lock, because a TTL check takes
+// that lock while holding its own, and the opposite order could deadlock.
 func (r *Registry) recheck(id string, since time.Time, delay time.Duration, followed map[string]bool) check.Finding {
 	c := r.checks[id]
 	switch kind := c.def.Kind(); {

@@ -5,11 +5,14 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/agent/internal/vfs"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -32,6 +35,8 @@ type Config struct {
 	// DataDir is the directory in which registrations are persisted. If it is empty, nothing is
 	// persisted.
 	DataDir string
+	// Disk, if it is set, replaces the file system through which DataDir is written, for tests.
+	Disk vfs.FS
 	// Started is when the agent's process started, which can be long before the registry is
 	// created. It marks the end of the agent's downtime. Zero means now. The time that a server
 	// needs to load a large state therefore does not count as downtime.
@@ -107,15 +112,30 @@ type Registry struct {
 	runners  runners
 	requests requestQueue
 
-	// change is the lock that serializes changes to the registrations. It is held for writing while
-	// services and checks are added or removed. It is held for reading during a TTL update, so that
-	// no runner is stopped meanwhile. It must be acquired before the table's lock, never after.
-	change sync.RWMutex
-	loaded bool // persisted definitions have been read
+	// change serializes changes to the registrations. It is held while a change waits for the disk,
+	// so check results, TTL updates, catalog writes and diagnoses must never need it.
+	change waitLock
+	// switching is held for writing, in addition to change, while runners are replaced and the
+	// table gains or loses entries. It is held for reading to use a runner, as a TTL update does.
+	// It is never held during a wait for the disk.
+	//
+	// The order of the locks is change, switching, and then the table's lock.
+	switching sync.RWMutex
+	loaded    bool // persisted definitions have been read; guarded by change
 	// containers holds the latest argument of SetContainer for each instance ID, so that Load can
 	// register those instances again.
 	containers map[string]Container
 }
+
+// waitLock is a mutex that may be held during a long wait. Unlike a sync.Mutex, it lets the virtual
+// time of tests advance while a goroutine waits for it. Its channel must have a capacity of one.
+type waitLock chan struct{}
+
+// Lock waits for the lock and acquires it.
+func (l waitLock) Lock() { l <- struct{}{} }
+
+// Unlock releases the lock.
+func (l waitLock) Unlock() { <-l }
 
 // New returns an empty registry. Call [Registry.Load] to fill it, and [Registry.Run] to start the
 // checks and the sync.
@@ -129,13 +149,13 @@ func New(cfg Config) (*Registry, error) {
 	if cfg.Memory == nil {
 		cfg.Memory = func() memory.Limit { return memory.None }
 	}
-	store, err := openStore(cfg.DataDir, cfg.Logger)
+	store, err := openStore(cfg.DataDir, vfs.OrOS(cfg.Disk), cfg.Logger)
 	if err != nil {
 		return nil, err
 	}
 	r := &Registry{cfg: cfg, store: store, table: newTable(&cfg), containers: map[string]Container{}}
 	r.table.boot, r.table.wasDown = cmp.Or(cfg.BootID, bootID()), store.wasDown(cmp.Or(cfg.Started, time.Now()))
-	r.requests.executing = make(chan struct{}, 1)
+	r.change, r.requests.executing = make(waitLock, 1), make(chan struct{}, 1)
 	r.syncer = newSyncer(&r.cfg, r.table, store, r.reviewStatuses)
 	r.runners.cfg, r.runners.table, r.runners.store = &r.cfg, r.table, store
 	r.runners.discard.Store(cfg.DiscardCheckOutput)
@@ -150,7 +170,9 @@ func (r *Registry) DiscardCheckOutput(discard bool) { r.runners.discard.Store(di
 // work in progress.
 func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 	r.change.Lock()
+	r.switching.Lock()
 	r.runners.begin(cat)
+	r.switching.Unlock()
 	r.change.Unlock()
 	var parts sync.WaitGroup
 	parts.Go(func() { r.syncer.run(ctx, cat) })
@@ -159,7 +181,11 @@ func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 	parts.Wait()
 	r.change.Lock()
 	defer r.change.Unlock()
+	r.runners.endCommands(slices.Collect(maps.Keys(r.checks)))
+	r.switching.Lock()
 	r.runners.end()
+	r.switching.Unlock()
+	r.store.saver.flush()
 	return nil
 }
 
@@ -168,13 +194,8 @@ func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 // runner, and saves the new status.
 func (r *Registry) reviewStatuses(nodeID string, remote []*health.Check, isPartial bool) {
 	ids := r.table.reconsider(nodeID, remote, isPartial)
-	// Return early if there is nothing to do, without taking r.change. The holder of that lock may
-	// be waiting for the disk.
-	if len(ids) == 0 {
-		return
-	}
-	r.change.RLock()
-	defer r.change.RUnlock()
+	r.switching.RLock()
+	defer r.switching.RUnlock()
 	for _, id := range ids {
 		if c := r.checks[id]; c != nil && c.runner != nil {
 			c.runner.DiscardStatus()
@@ -194,6 +215,8 @@ func (r *Registry) commit(ctx context.Context, by mvcc.Origin, prepare func(*pla
 	if r.execute(q); q.needsSync {
 		r.syncer.await(ctx)
 	}
+	// The change may have reset a TTL or set tags, which should survive a crash of the agent too.
+	r.store.saver.awaitAll()
 	return q.err
 }
 
@@ -205,7 +228,11 @@ func (r *Registry) newPlan(by mvcc.Origin) *plan {
 
 // activate applies a plan to the table, and starts and stops the runners accordingly. The plan's
 // files must already be on disk. Readers of the table never see a partial change.
+// The caller must hold r.change.
 func (r *Registry) activate(p *plan) {
+	r.runners.endCommands(r.table.replacedProbes(p))
+	r.switching.Lock()
+	defer r.switching.Unlock()
 	for _, id := range p.goneChecks {
 		r.runners.stop(id)
 	}

@@ -281,35 +281,6 @@ func TestOutputCostsNoWrites(t *testing.T) {
 	})
 }
 
-// TestStateIsWrittenWithoutLocks verifies that a TTL update which waits for the disk does not block
-// other calls.
-func TestStateIsWrittenWithoutLocks(t *testing.T) {
-	r := open(t, Config{DataDir: t.TempDir()})
-	add(t, r, web("web-1", ttl("a"), ttl("b")))
-	lock := r.store.stateLock("a")
-	lock.Lock() // simulates a caller that waits for the disk
-	done := make(chan error, 1)
-	go func() { done <- r.UpdateTTL(t.Context(), asker, "a", "passing", "one") }()
-	for deadline := time.Now().Add(20 * time.Second); said(r, "a") != "passing: one"; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the update was not seen")
-		}
-	}
-	add(t, r, web("web-2", ttl("c")))
-	if err := r.RemoveService(t.Context(), asker, "web-2"); err != nil && r.store.stateLock("c") != lock {
-		t.Fatal(err)
-	}
-	select {
-	case err := <-done:
-		t.Errorf("the update did not wait for its file: %v", err)
-	default:
-	}
-	lock.Unlock()
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
-}
-
 // TestStateOfRemovedCheck races a TTL update against the removal of its check. No state file may
 // remain.
 func TestStateOfRemovedCheck(t *testing.T) {

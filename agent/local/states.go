@@ -3,11 +3,9 @@ package local
 import (
 	"encoding/json"
 	"errors"
-	"hash/fnv"
 	"io/fs"
 	"os"
 	"strings"
-	"sync"
 
 	"github.com/muster-sd/muster/health"
 )
@@ -18,31 +16,36 @@ func bootID() string {
 	return strings.TrimSpace(string(id))
 }
 
-// stateLock returns the lock that guards a check's state file.
-func (s *store) stateLock(id string) *sync.Mutex {
-	h := fnv.New32a()
-	h.Write([]byte(id))
-	return &s.states[h.Sum32()%stateLocks]
-}
-
-// saveState writes the state of a check to its file. It gets that state by calling now, which
-// returns nil if there is nothing to save. now is called under the file's lock, so that the newest
-// state is always written last. Errors are logged, not returned, because the next update follows
-// soon.
+// saveState schedules the write of a check's state to its file, and does not wait for the disk. It
+// gets that state by calling now, which returns nil if there is nothing to save. saveState calls now
+// before it returns, so a late write cannot postpone the expiry of a TTL.
 func (s *store) saveState(id string, now func() *stateRecord) {
 	if s.folder == "" {
 		return
 	}
-	lock := s.stateLock(id)
-	lock.Lock()
-	defer lock.Unlock()
-	record := now()
-	if record == nil {
-		return
+	path := s.path(stateFolder, id)
+	s.saver.save(path, func() (write func()) {
+		record := now()
+		if record == nil {
+			return nil
+		}
+		return func() { s.writeState(id, path, record) }
+	})
+}
+
+// awaitState waits briefly until the state that was last scheduled for a check is in its file.
+func (s *store) awaitState(id string) {
+	if s.folder != "" {
+		s.saver.awaitFile(s.path(stateFolder, id))
 	}
+}
+
+// writeState writes a check's state file. Errors are logged, not returned, because the next update
+// follows soon.
+func (s *store) writeState(id, path string, record *stateRecord) {
 	content, err := json.Marshal(record)
 	if err == nil {
-		err = writeQuick(s.path(stateFolder, id), content)
+		err = s.writeQuick(path, content)
 	}
 	if err == nil {
 		s.unsaved.Delete(id)
@@ -51,7 +54,7 @@ func (s *store) saveState(id string, now func() *stateRecord) {
 	if record.Expires == 0 && record.Status != health.Critical {
 		// Remove the outdated file. It may hold a failure, which the next start would restore
 		// although the check has recovered.
-		_ = os.Remove(s.path(stateFolder, id))
+		_ = s.quickDisk.Remove(path)
 	}
 	if !s.isUnsaved(id) {
 		s.unsaved.Store(id, true)
@@ -65,26 +68,33 @@ func (s *store) isUnsaved(id string) bool {
 	return failed
 }
 
-// forgetState removes the state file of a check that was removed or replaced. The plan may already
-// have deleted that file, but a run that finished meanwhile can have written it again.
+// forgetState schedules the removal of the state file of a check that was removed or replaced. The
+// plan may already have deleted that file, but a result that arrived meanwhile can have written it
+// again.
 func (s *store) forgetState(id string) {
 	if s.folder == "" {
 		return
 	}
-	lock := s.stateLock(id)
-	lock.Lock()
-	defer lock.Unlock()
-	s.unsaved.Delete(id)
-	if err := os.Remove(s.path(stateFolder, id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.logger.Error(logStateFile, "check", id, "error", err, detail(logStateFile))
+	path := s.path(stateFolder, id)
+	remove := func() {
+		s.unsaved.Delete(id)
+		if err := s.quickDisk.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			s.logger.Error(logStateFile, "check", id, "error", err, detail(logStateFile))
+		}
 	}
+	s.saver.save(path, func() (write func()) { return remove })
 }
 
 // writeQuick replaces a file atomically, without syncing it to disk. The write survives a process
 // crash, but not necessarily a machine crash.
-func writeQuick(path string, content []byte) error {
-	if err := os.WriteFile(path+temporary, content, 0o600); err != nil {
+func (s *store) writeQuick(path string, content []byte) error {
+	f, err := s.quickDisk.OpenFile(path+temporary, os.O_CREATE|os.O_TRUNC|os.O_RDWR)
+	if err != nil {
 		return err
 	}
-	return os.Rename(path+temporary, path)
+	_, err = f.WriteAt(content, 0)
+	if err = errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	return s.quickDisk.Rename(path+temporary, path)
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// UpdateTTL sets the status and output of a TTL check and resets its TTL.
+// UpdateTTL sets the status and output of a TTL check and resets its TTL. It waits briefly until
+// the update is saved, but succeeds even if the disk hangs.
 func (r *Registry) UpdateTTL(_ context.Context, o mvcc.WriteOptions, id string, status health.Status, output string) error {
 	if !isKnownStatus(status) {
 		return registration.Invalid("Invalid check status: '%s'", status)
@@ -20,12 +21,13 @@ func (r *Registry) UpdateTTL(_ context.Context, o mvcc.WriteOptions, id string, 
 		return err
 	}
 	r.runners.saveState(id)
+	r.store.awaitState(id)
 	return nil
 }
 
 func (r *Registry) updateTTL(o mvcc.WriteOptions, id string, status health.Status, output string) error {
-	r.change.RLock()
-	defer r.change.RUnlock()
+	r.switching.RLock()
+	defer r.switching.RUnlock()
 	c := r.checks[id]
 	if c == nil {
 		return health.UnknownCheck(id)

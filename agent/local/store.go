@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -14,6 +15,8 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/muster-sd/muster/agent/files"
 	"github.com/muster-sd/muster/agent/incident"
@@ -45,21 +48,22 @@ type store struct {
 	// [store.purge] has removed a file, because purge does not sync the directory. It is also false
 	// after a start, because the previous process may have crashed in the middle of an edit.
 	durable bool
-	// states serializes writes to check state files. Each lock covers a subset of the checks.
-	states [stateLocks]sync.Mutex
+	// editing is when the edit in progress began. It is nil between edits.
+	editing atomic.Pointer[time.Time]
+
+	// saver writes the check state files and the tag records, through the file system quickDisk.
+	saver     saver
+	quickDisk vfs.FS
 	// unsaved has the IDs of the checks whose state could not be written.
 	unsaved sync.Map
-	// tags serializes writes to tagsFolder.
+	// tags is held while changed tag records are handed to the saver, which keeps them in order.
 	tags sync.Mutex
 }
 
-// stateLocks is the number of locks shared by the check state files.
-const stateLocks = 32
-
 // openStore creates the definition directories in the data directory, and completes any interrupted
 // edit.
-func openStore(folder string, logger *slog.Logger) (*store, error) {
-	s := &store{folder: folder, logger: logger, disk: vfs.OS{}}
+func openStore(folder string, disk vfs.FS, logger *slog.Logger) (*store, error) {
+	s := &store{folder: folder, logger: logger, disk: disk, quickDisk: disk, saver: saver{seed: maphash.MakeSeed()}}
 	if folder == "" {
 		return s, nil
 	}

@@ -184,24 +184,15 @@ func (t *table) overridableDue() (ids []string) {
 func (t *table) takeUnsavedTags() (records map[string]*tagRecord) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if len(t.unsavedTags) == 0 {
+		return nil
+	}
 	records, t.unsavedTags = t.unsavedTags, map[string]*tagRecord{}
 	return records
 }
 
-func (t *table) hasUnsavedTags() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.unsavedTags) > 0
-}
-
-// saveTags writes the changed tag records to disk. A failure is only logged. Its consequence is
-// that the next start may mistake an old change of tags for a new one, and write it again.
+// saveTags schedules the writes of the changed tag records, and does not wait for the disk.
 func (s *store) saveTags(t *table) {
-	// Return early if there is nothing to save, without taking s.tags. The holder of that lock may
-	// be waiting for the disk.
-	if !t.hasUnsavedTags() {
-		return
-	}
 	s.tags.Lock()
 	defer s.tags.Unlock()
 	records := t.takeUnsavedTags()
@@ -209,17 +200,31 @@ func (s *store) saveTags(t *table) {
 		return
 	}
 	for id, record := range records {
-		path := s.path(tagsFolder, id)
-		var err error
-		if record == nil {
-			err = os.Remove(path)
-		} else {
-			content, _ := json.Marshal(record) // cannot fail: the record has only plain values
-			err = errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), writeQuick(path, content))
+		var content []byte
+		if record != nil {
+			content, _ = json.Marshal(record) // cannot fail: the record has only plain values
 		}
-		if err != nil && (record != nil || !errors.Is(err, fs.ErrNotExist)) {
-			s.logger.Warn("cannot record the tags of an instance", "service", id, "error", err)
+		f := file{s.path(tagsFolder, id), content}
+		s.saver.save(f.path, func() (write func()) {
+			return func() { s.writeTags(id, f) }
+		})
+	}
+}
+
+// writeTags writes or removes the tag record of an instance. A failure is only logged. Its
+// consequence is that the next start may mistake an old change of tags for a new one, and write it
+// again.
+func (s *store) writeTags(id string, f file) {
+	var err error
+	if f.content == nil {
+		if err = s.quickDisk.Remove(f.path); errors.Is(err, fs.ErrNotExist) {
+			return
 		}
+	} else {
+		err = errors.Join(os.MkdirAll(filepath.Dir(f.path), 0o700), s.writeQuick(f.path, f.content))
+	}
+	if err != nil {
+		s.logger.Warn("cannot record the tags of an instance", "service", id, "error", err)
 	}
 }
 

@@ -45,10 +45,10 @@ type CheckDetail struct {
 
 // InstanceState returns the state of an instance that is registered at this agent.
 func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
-	// The change lock guards the runners. A runner acquires the table's lock while holding its own,
+	// r.switching guards the runners. A runner acquires the table's lock while holding its own,
 	// so runner locks must not be acquired while the table's lock is held.
-	r.change.RLock()
-	defer r.change.RUnlock()
+	r.switching.RLock()
+	defer r.switching.RUnlock()
 	runners, omitted := map[string]*check.Runner{}, map[string]time.Time{}
 	r.table.mu.Lock()
 	s := r.services[id]
