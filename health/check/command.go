@@ -29,6 +29,9 @@ type Command struct {
 // Run runs the program and waits for it to exit. When ctx is done, it terminates the program's
 // whole process group. It returns the exit code, which is negative if a signal killed the program.
 // An error means that the program did not run.
+//
+// Run does not return while the program's file system hangs, or while the program survives the
+// signals, whatever ctx says.
 func (c *Command) Run(ctx context.Context, in io.Reader, out, errs io.Writer) (code int, err error) {
 	c.orphanGroups = slices.DeleteFunc(c.orphanGroups, func(group int) bool { return !reap(group) })
 	cmd := exec.CommandContext(ctx, c.Args[0], c.Args[1:]...)
@@ -39,6 +42,7 @@ func (c *Command) Run(ctx context.Context, in io.Reader, out, errs io.Writer) (c
 	cmd.WaitDelay = max(CommandWait, c.Grace)
 	setProcessGroup(cmd, c.Grace > 0)
 	setCommandLine(cmd)
+	awaitProgram(cmd.Path)
 	if err := cmd.Start(); err != nil {
 		if cmd.Err == nil && cmd.Path != "" { // the program exists but did not start
 			err = startError(cmd.Path, err)

@@ -116,6 +116,19 @@ func readStart(path string) []byte {
 	return start[:n]
 }
 
+// awaitProgram reads the start of a program and of its interpreter, and so waits while the file
+// system of either hangs. It must precede the start of a process. Go's runtime cannot preempt a
+// goroutine that starts a process, so a start that waits for a file system freezes all goroutines
+// at the next garbage collection. A read that waits blocks only its own goroutine.
+func awaitProgram(path string) {
+	line, _, _ := bytes.Cut(readStart(path), []byte("\n"))
+	if rest, isScript := bytes.CutPrefix(line, []byte("#!")); isScript {
+		if words := bytes.Fields(rest); len(words) > 0 {
+			readStart(string(words[0]))
+		}
+	}
+}
+
 // startError replaces the system's error for a program that did not start by one
 // that names the cause.
 func startError(path string, err error) error {

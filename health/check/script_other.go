@@ -26,6 +26,9 @@ func ProgramFault(program string) string {
 	return ""
 }
 
+// awaitProgram does nothing, because the start of a process blocks only its caller on this system.
+func awaitProgram(string) {}
+
 // startError returns err, because the errors of this system name the cause.
 func startError(_ string, err error) error { return err }
 
