@@ -66,7 +66,7 @@ func (a *Agent) newProber() *doctor.Prober {
 		Started: a.config, Running: a.reload.running.Load, Load: a.reload.load, Members: a.members, Client: a.rpcClient, Server: a.rpcServer,
 		Certs: a.certs, Local: a.local, Sockets: &a.sockets, Incidents: &a.incidents, Dir: a.dir, Tokens: a.access.tokens, Access: a.store.Access(),
 		HadAddress: doctor.IsLocal(a.pool.Addr().Addr()), OnHost: a.onHost, Restarts: a.dir.RecordStart(a.started),
-		Refused: a.handler.RefusedRegistrations, XDSFaults: a.ports.xds.faults, Containers: a.containers,
+		Refused: a.handler.RefusedRegistrations, XDSFaults: a.ports.xds.faults, Containers: a.containers, StalledLogs: a.stalledLogs,
 	}
 	if a.dns != nil {
 		p.DNS, p.Explainer = a.dns, a.handler.Why

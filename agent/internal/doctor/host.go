@@ -50,8 +50,7 @@ func (p *Prober) probeHost(ctx context.Context) (_ []Fault, unfinished bool) {
 // probeSystem examines the operating system and the instances that are registered with the agent.
 // unfinished is set if it timed out.
 //
-// A timeout is reported only as a note, because it can be harmless: a registration holds the lock
-// on the instances while it writes to disk.
+// A timeout is reported only as a note, because it does not show which part of the host is slow.
 func (p *Prober) probeSystem(ctx context.Context) (_ []Fault, unfinished bool) {
 	if !p.inspecting.CompareAndSwap(false, true) {
 		return systemTimedOut(), true
@@ -80,6 +79,29 @@ func (p *Prober) probeSystem(ctx context.Context) (_ []Fault, unfinished bool) {
 
 func filesTimedOut() []Fault {
 	return faultf(kindDiskSlow, "reading its configuration and writing a file took more than %v", linkTimeout)
+}
+
+// probeDiskWait reports a change of registrations that has been waiting for the disk for too long.
+// [Prober.probeHost] can miss such a disk, because its test file is not synced. found holds the
+// faults that probeHost has returned.
+func (p *Prober) probeDiskWait(found []Fault) []Fault {
+	wait := p.Local.DiskWait()
+	if wait <= linkTimeout || slices.ContainsFunc(found, func(f Fault) bool { return f.Kind == kindDiskSlow.code }) {
+		return nil
+	}
+	return faultf(kindDiskSlow, "registrations and deregistrations have been waiting for the disk for %v", wait.Round(time.Second))
+}
+
+// probeLogs reports the log destinations that have stalled.
+func (p *Prober) probeLogs() []Fault {
+	if p.StalledLogs == nil {
+		return nil
+	}
+	names := p.StalledLogs()
+	if len(names) == 0 {
+		return nil
+	}
+	return faultf(kindLogStalled, "lines are waiting for %s", strings.Join(names, " and "))
 }
 
 func systemTimedOut() []Fault { return []Fault{{Kind: kindUnexamined.code}} }

@@ -59,6 +59,8 @@ type Prober struct {
 	// updates that xDS clients have rejected. Both functions may be nil.
 	Refused   func() []api.RefusedRegistration
 	XDSFaults func() []Fault
+	// StalledLogs returns the names of the log destinations that do not keep up. It may be nil.
+	StalledLogs func() []string
 
 	// HadAddress is set if the advertised address belonged to this host when the agent started; see
 	// [IsLocal].
@@ -115,7 +117,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	}
 
 	r.Faults = slices.Concat(files, cpu, crashFaults(p.Restarts), own, system, port, listeners, recursors, logged, p.probeConnections(), secrets,
-		p.probeAddresses(), p.probeHostNames(), riskySettings(p.Running()))
+		p.probeAddresses(), p.probeHostNames(), p.probeLogs(), p.probeDiskWait(own), riskySettings(p.Running()))
 	if p.Containers != nil {
 		r.Faults = append(r.Faults, containerFaults(p.Containers.Problems())...)
 		r.Faults = append(r.Faults, reachFaults(p.Local.Services(), p.Members.Addr().Addr(), members)...)
