@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"os/signal"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -72,10 +73,11 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 	limitGarbage()
 	signals, stop := watchSignals()
 	defer stop()
-	life, err := r.prepare(streams.ForLog(), signals)
+	signalContext, stopNotifying := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stopNotifying()
+	life, err := unlessStopped(signalContext, func() (*lifecycle, error) { return r.prepare(streams.ForLog(), signals) })
 	if err != nil {
-		printStartError(streams.Err, err)
-		return cli.ExitStatus(cli.ExitFailed)
+		return failStart(streams.Err, err)
 	}
 	defer func() { _ = life.close() }() // after this, messages go to standard error, not the log
 	ctx, stopWatching := context.WithCancel(context.Background())
@@ -85,12 +87,11 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 	var stopDumps func()
 	life.dumps, stopDumps = watchDumps()
 	defer stopDumps()
-	removePidFile, err := writePidFile(life.config.PidFile)
+	removePidFile, err := unlessStopped(signalContext, func() (func(), error) { return writePidFile(life.config.PidFile) })
 	if err != nil {
-		printStartError(streams.Err, err)
-		return cli.ExitStatus(cli.ExitFailed)
+		return failStart(streams.Err, err)
 	}
-	defer removePidFile()
+	defer briefly(removePidFile)
 	if stopReloads, err := unit.ServeReloads(func() (config.Report, error) { return life.reload("systemd") }); err != nil {
 		life.logger.Warn("cannot create the reload socket, so systemctl reload will not report failures", "error", err)
 	} else {
@@ -123,12 +124,13 @@ func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*l
 		return nil, err
 	}
 	defer time.AfterFunc(holdTimeout, inherited.Release).Stop()
+	stdout := logging.NewQueue("standard output", logging.WithPriorities(streams.Out), cfg.LogJSON)
 	if !cfg.LogJSON {
-		printBanner(streams.Out, cfg, streams.AsConsul)
+		printBanner(stdout, cfg, streams.AsConsul)
 	}
 	level := new(slog.LevelVar)
 	level.Set(cfg.LogLevel)
-	out, closeLogs, err := openLogs(cfg, logging.WithPriorities(streams.Out), signals, openSyslog)
+	out, closeLogs, err := openLogs(cfg, stdout, signals, openSyslog)
 	if err != nil {
 		return nil, err
 	}
@@ -139,6 +141,7 @@ func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*l
 	created, err := r.start(agent.Options{
 		Config: cfg, Logger: logger, Level: level, Reload: r.load, Started: debug.FreeOSMemory,
 		Supervisor: systemd.FromEnvironment(logger), Inherited: inherited,
+		StalledLogs: func() []string { return logging.Stalled(out) },
 	})
 	if err != nil {
 		if _, away := errors.AsType[*datadir.AwayError](err); away {
@@ -197,6 +200,12 @@ func (r *agentRunner) load() (*config.Config, error) {
 	sources := r.flags.Sources()
 	sources.SocketUnit = r.socketUnit
 	return config.Load(sources)
+}
+
+// failStart prints the error that has prevented the start, and returns the exit status.
+func failStart(w io.Writer, err error) error {
+	briefly(func() { printStartError(w, err) })
+	return cli.ExitStatus(cli.ExitFailed)
 }
 
 // printStartError prints a fatal error with the prefix that Consul uses.

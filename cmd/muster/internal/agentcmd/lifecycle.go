@@ -82,20 +82,38 @@ func (l *lifecycle) run() int {
 	stopped := make(chan error, 1)
 	go func() { stopped <- l.agent.Run(ctx) }()
 	go l.dump(ctx)
+	// Reloads run in a goroutine of their own, because they can wait for a file forever. One
+	// waiting reload is enough, since it reads whatever has changed before it begins.
+	reloads, reloadsEnded := make(chan string, 1), make(chan struct{})
+	go func() {
+		defer close(reloadsEnded)
+		for reason := range reloads {
+			_, _ = l.reload(reason)
+		}
+	}()
+	requestReload := func(reason string) {
+		select {
+		case reloads <- reason:
+		default:
+		}
+	}
 	for {
 		select {
 		case err := <-stopped:
+			close(reloads)
 			return l.exitCodeFor(err)
 		case <-l.changed:
-			_, _ = l.reload("a file changed")
+			requestReload("a file changed")
 		case received := <-l.signals:
 			if received == syscall.SIGHUP {
-				_, _ = l.reload(received.String())
+				requestReload(received.String())
 				continue
 			}
 			if l.signaled != nil {
-				l.signaled()
+				briefly(l.signaled)
 			}
+			close(reloads)
+			briefly(func() { <-reloadsEnded })
 			if l.leavesOn(received) {
 				l.logger.Info(phraseLeaving, "signal", received.String())
 				return cmp.Or(l.signalStatus, l.leave(stop, stopped))
@@ -126,7 +144,7 @@ func (l *lifecycle) exitCodeFor(err error) int {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return cli.ExitOK
 	}
-	printStartError(l.errors, fmt.Errorf("the agent failed: %w", err))
+	briefly(func() { printStartError(l.errors, fmt.Errorf("the agent failed: %w", err)) })
 	return cli.ExitFailed
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -79,19 +80,20 @@ func TestLifecycle(t *testing.T) {
 	client := config.Config{SkipLeaveOnInterrupt: false, LeaveOnTerminate: true}
 	broken := errors.New("the disk is on fire")
 	for _, test := range []struct {
-		name      string
-		config    config.Config
-		agent     fakeAgent
-		hangLeave bool
-		hangRun   bool
-		signals   []sent
-		changes   []time.Duration // delays between the changes of the configuration files
-		code      int
-		left      bool
-		reloads   int
-		took      time.Duration
-		inErrors  string
-		inTheLog  string
+		name       string
+		config     config.Config
+		agent      fakeAgent
+		hangLeave  bool
+		hangRun    bool
+		hangReload bool
+		signals    []sent
+		changes    []time.Duration // delays between the changes of the configuration files
+		code       int
+		left       bool
+		reloads    int
+		took       time.Duration
+		inErrors   string
+		inTheLog   string
 	}{
 		{name: "server, terminated", config: server, signals: []sent{{syscall.SIGTERM, time.Second}},
 			code: 1, took: time.Second, inTheLog: phraseNoLeave},
@@ -134,6 +136,8 @@ func TestLifecycle(t *testing.T) {
 		{name: "reload that fails", config: server, reloads: 1,
 			agent:   fakeAgent{reloadFunc: func() error { return broken }},
 			signals: []sent{{syscall.SIGHUP, 0}, {syscall.SIGTERM, time.Second}}, code: 1, took: time.Second, inTheLog: broken.Error()},
+		{name: "reload that hangs", config: client, hangReload: true, reloads: 1, left: true,
+			signals: append(slices.Repeat([]sent{{syscall.SIGHUP, time.Second}}, 20), sent{syscall.SIGTERM, 0}), took: 20*time.Second + fileTimeout},
 
 		{name: "agent that left on request", config: server,
 			agent: fakeAgent{runFunc: func(context.Context) error { return nil }}, code: 0},
@@ -147,6 +151,9 @@ func TestLifecycle(t *testing.T) {
 				fake := test.agent
 				if test.hangLeave {
 					fake.leaveFunc = never(release)
+				}
+				if test.hangReload {
+					fake.reloadFunc = func() error { <-release; return nil }
 				}
 				if test.hangRun {
 					fake.runFunc = never(release)

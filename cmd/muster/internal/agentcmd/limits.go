@@ -5,8 +5,11 @@ import "time"
 const (
 	// leaveTimeout limits a graceful leave after a signal.
 	leaveTimeout = 15 * time.Second
-	// stopTimeout limits a clean shutdown.
+	// stopTimeout limits a clean shutdown, and the rest of a start during which a shutdown signal
+	// has arrived.
 	stopTimeout = 15 * time.Second
+	// fileTimeout limits each wait of a stopping agent for a file or a pipe, which can hang.
+	fileTimeout = 3 * time.Second
 	// holdTimeout limits how long a restarting agent keeps the sockets that it has inherited from
 	// the previous process open without serving them. Requests queue on these sockets while a
 	// server loads its data or syslog is unavailable. The limit is below the five seconds after

@@ -27,9 +27,9 @@ func openSyslog(facility string) (logSink, error) {
 }
 
 // openLogs returns a writer to out and all configured log destinations, and a function that closes
-// them.
-func openLogs(cfg *config.Config, out io.Writer, signals <-chan os.Signal, syslog func(string) (logSink, error)) (io.Writer, func() error, error) {
-	all, opened := []io.Writer{out}, []io.Closer{}
+// them. If openLogs fails, it has closed out.
+func openLogs(cfg *config.Config, out logSink, signals <-chan os.Signal, syslog func(string) (logSink, error)) (io.Writer, func() error, error) {
+	all, opened := []io.Writer{out}, []io.Closer{out}
 	closeAll := func() error {
 		var err error
 		for _, l := range opened {
@@ -38,11 +38,11 @@ func openLogs(cfg *config.Config, out io.Writer, signals <-chan os.Signal, syslo
 		return err
 	}
 	if cfg.LogFile != "" {
-		file, err := logging.OpenFile(logging.FileConfig{
+		file, err := logging.OpenQueuedFile(logging.FileConfig{
 			Path: cfg.LogFile, MaxBytes: cfg.LogRotateBytes, MaxAge: cfg.LogRotateDuration, MaxFiles: cfg.LogRotateMaxFiles, JSON: cfg.LogJSON,
 		})
 		if err != nil {
-			return nil, nil, err
+			return nil, nil, errors.Join(err, closeAll())
 		}
 		all, opened = append(all, file), append(opened, file)
 	}

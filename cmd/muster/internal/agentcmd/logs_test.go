@@ -23,8 +23,7 @@ func (c *closingBuffer) Close() error { c.closed = true; return nil }
 
 func TestLogsOfAnAgent(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.log")
-	var out bytes.Buffer
-	var system closingBuffer
+	var out, system closingBuffer
 	requested := ""
 	w, closeLogs, err := openLogs(&config.Config{LogFile: path, Syslog: true, SyslogFacility: "LOCAL3"}, &out, nil, func(facility string) (logSink, error) {
 		requested = facility

@@ -1,0 +1,48 @@
+package agentcmd
+
+// A call that waits for a hung file system or a full pipe cannot be canceled. The functions in this
+// file abandon such a call, so that the process can still exit.
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// briefly calls f, and waits at most fileTimeout for it to return.
+func briefly(f func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f()
+	}()
+	select {
+	case <-done:
+	case <-time.After(fileTimeout):
+	}
+}
+
+// unlessStopped calls a step of the agent's start, and returns its result. signaled must end when a
+// shutdown signal arrives. The step then has stopTimeout to finish, after which unlessStopped
+// returns an error.
+func unlessStopped[T any](signaled context.Context, step func() (T, error)) (T, error) {
+	var result T
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		result, err = step()
+	}()
+	select {
+	case <-done:
+		return result, err
+	case <-signaled.Done():
+	}
+	select {
+	case <-done:
+		return result, err
+	case <-time.After(stopTimeout):
+		var none T
+		return none, fmt.Errorf("stopped by a signal, because the agent had still not started %v later", stopTimeout)
+	}
+}
