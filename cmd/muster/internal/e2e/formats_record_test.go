@@ -59,6 +59,8 @@ func TestRecordFormats(t *testing.T) {
 	want.HasResults = true
 	recordIdentities(t, path, folder)
 	want.HasIdentities = true
+	recordNamedPorts(t, path, folder)
+	want.HasNamedPorts = true
 	first, second := recordedSettings(t, recordedServer, true), recordedSettings(t, recordedSecondary, true)
 	var p, secondary *proctest.Agent
 	start := func(acls string, flags ...string) {

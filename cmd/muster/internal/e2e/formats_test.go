@@ -85,6 +85,9 @@ type recorded struct {
 	// HasIdentities is set in recordings since release 0.13, which saves each result with the
 	// identity of its check.
 	HasIdentities bool `json:"has_identities,omitempty"`
+
+	// HasNamedPorts is set in recordings since release 0.15.
+	HasNamedPorts bool `json:"has_named_ports,omitempty"`
 }
 
 func (r recorded) hasProtocol8() bool { return r.Import != "" }
@@ -303,6 +306,12 @@ func openRecorded(t *testing.T, folder string) {
 		t.Run("results and declared tags", func(t *testing.T) {
 			t.Parallel()
 			openResults(t, folder)
+		})
+	}
+	if want.HasNamedPorts {
+		t.Run("named ports", func(t *testing.T) {
+			t.Parallel()
+			openNamedPorts(t, folder)
 		})
 	}
 	if want.HasIdentities {
