@@ -18,7 +18,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-sd/muster/agent/files"
 	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/vfs"
 )
@@ -72,7 +71,7 @@ func openStore(folder string, disk vfs.FS, logger *slog.Logger) (*store, error) 
 			return nil, fmt.Errorf("cannot create the directory for persisted definitions: %w", err)
 		}
 	}
-	if err := files.SyncFolder(folder); err != nil {
+	if err := disk.SyncDir(folder); err != nil {
 		return nil, err
 	}
 	return s, s.replayJournal()
