@@ -177,7 +177,7 @@ func TestScriptTimeoutCountsAtOnce(t *testing.T) {
 		stop := start(p)
 		time.Sleep(10 * time.Second)
 		stop()
-		if want := "[passing critical passing]"; len(got) < 3 || fmt.Sprint(got[:3]) != want {
+		if want := "[passing critical critical passing]"; len(got) < 4 || fmt.Sprint(got[:4]) != want {
 			t.Errorf("published %v, want %s", got, want)
 		}
 	})

@@ -41,13 +41,24 @@ func (c thresholds) resume(status health.Status) thresholds {
 	return c
 }
 
+// hasRecovered reports whether there have been enough successes in a row to publish one.
+func (c *thresholds) hasRecovered() bool { return c.successes >= c.beforePassing }
+
+// forceCritical records a failure that has made the check critical regardless of the thresholds.
+// The check then recovers like any other critical check.
+func (c *thresholds) forceCritical() { c.successes, c.failures = 0, c.beforeCritical }
+
 // count records the status of a run. It returns the status to publish, and whether the thresholds
 // allow publishing it. A warning counts as a success.
 func (c *thresholds) count(status health.Status) (health.Status, bool) {
 	if status != health.Critical {
 		c.successes++
-		c.failures = 0
-		return status, c.successes >= c.beforePassing
+		// A critical check keeps its count of failures until it has recovered. Otherwise its next
+		// failure would count as the first one, and could improve the status to warning.
+		if c.hasRecovered() || c.failures < c.beforeCritical {
+			c.failures = 0
+		}
+		return status, c.hasRecovered()
 	}
 	c.failures++
 	c.successes = 0
