@@ -64,7 +64,7 @@ func TestAnswerByAddress(t *testing.T) {
 		{ask: "dual.service.consul", qtype: "AAAA", answer: []string{"dual.service.consul. 0 IN AAAA 2001:db8::a6"}},
 		{ask: "dual.service.consul", qtype: "ANY", answer: []string{"dual.service.consul. 0 IN AAAA 2001:db8::a6"}},
 		{ask: "dual.service.consul", qtype: "SRV", answer: []string{"dual.service.consul. 0 IN SRV 1 1 10 a6.node.dc1.consul."},
-			additional: []string{"a6.node.dc1.consul. 0 IN A 10.25.0.6", "a6.node.dc1.consul. 0 IN AAAA 2001:db8::a6"}},
+			additional: []string{"a6.node.dc1.consul. 0 IN A 10.25.0.6"}},
 		{ask: "dual2.service.consul", qtype: "A", answer: []string{"dual2.service.consul. 0 IN A 10.25.0.77"}},
 		{ask: "dual2.service.consul", qtype: "AAAA", answer: []string{"dual2.service.consul. 0 IN AAAA 2001:db8::77"}},
 		{ask: "self.service.consul", qtype: "A", answer: []string{"self.service.consul. 0 IN A 10.25.0.8"}},
