@@ -7,7 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
 )
 
 func TestTrafficPreview(t *testing.T) {
@@ -98,6 +100,39 @@ func TestLabelsAreRemovedOnlyExplicitly(t *testing.T) {
 		}
 		if err := json.Unmarshal([]byte(g.ok("GET /v1/traffic", "")), &got); err != nil || fmt.Sprint(got) != "["+c.want+"]" {
 			t.Errorf("%+v: got %v, %v", c, got, err)
+		}
+	}
+}
+
+func TestSharesWarnOfUnservedPorts(t *testing.T) {
+	g := newGuarded(t)
+	for id, more := range map[string]string{"db-1": "", "db-2": `, {"Name": "replication", "Port": 5433}`} {
+		g.ok("PUT /v1/catalog/register", fmt.Sprintf(`{"Node": "n", "Address": "10.0.0.1",
+			"Service": {"Service": "store", "ID": %q, "Ports": [{"Name": "sql", "Port": 5432, "Default": true}%s]}}`, id, more))
+	}
+	for rules, warns := range map[string]bool{
+		`{"ServiceID": "db-1", "Percent": 100}`: true,
+		`{"ServiceID": "db-2", "Weight": 0}`:    true,
+		`{"ServiceID": "db-2", "Percent": 100}`: false,
+		`{"ServiceID": "db-1", "Percent": 99}`:  false,
+		`{"Node": "n", "Weight": 0}`:            false,
+	} {
+		g.ok("PUT /v1/traffic/store", `{"Weights": [`+rules+`]}`)
+		got := g.ok("GET /v1/shares/store", "")
+		if strings.Contains(got, `named port \"replication\"`) != warns || strings.Contains(got, `named port \"sql\"`) {
+			t.Errorf("%s: got %s", rules, got)
+		}
+	}
+}
+
+func TestZoneWithoutIPv6AffectsDualStackClients(t *testing.T) {
+	in := func(zone, address string) health.Entry {
+		return health.Entry{Node: new(catalog.Node), MaxOverloadPercent: 1000, Service: &catalog.Service{Address: address, Locality: &catalog.Locality{Zone: zone}}}
+	}
+	for _, zone := range []string{"four", "six", "elsewhere", ""} {
+		got := zoneWarnings(health.Distribute([]health.Entry{in("four", "10.0.0.1"), in("six", "fd00::1")}, health.Caller{Zone: zone}))
+		if len(got) != 2 || strings.Contains(got[0], "both families") || !strings.Contains(got[1], `zone "four"`) || !strings.Contains(got[1], "both families") {
+			t.Errorf("for an agent in zone %q: got %q", zone, got)
 		}
 	}
 }

@@ -113,6 +113,40 @@ func TestDrainNamesLostTags(t *testing.T) {
 	}
 }
 
+func TestDrainNamesLostPorts(t *testing.T) {
+	// Each key lists instances, each as its status, its tag and its named ports besides "http". The
+	// tag "main" gets 100% of the traffic. The test drains the first instance.
+	for instances, want := range map[string]string{
+		"passing,other,grpc,admin passing,other":                 "[{web [admin grpc]}]",
+		"passing,other,grpc warning,other,GRPC":                  "[]",
+		"passing,other,grpc critical,other,grpc passing,other":   "[{web [grpc]}]",
+		"critical,other,grpc passing,other":                      "[]",
+		"passing,other,grpc critical,other":                      "[]", // the whole service is lost
+		"passing,main,grpc passing,main,grpc":                    "[]",
+		"passing,main,grpc passing,main passing,standby,grpc":    "[{web [grpc]}]",
+		"passing,main,grpc passing,standby,grpc":                 "[]", // the standby takes over
+		"passing,standby,grpc passing,main passing,standby,grpc": "[]",
+	} {
+		var states []string
+		c := catalog.NewTable().Txn(newJournal(), 1)
+		for i, instance := range strings.Fields(instances) {
+			words, target := strings.Split(instance, ","), instanceTarget(i)
+			states = append(states, words[0])
+			ports := catalog.Ports{{Name: "http", Port: 80, Default: true}}
+			for n, name := range words[2:] {
+				ports = append(ports, catalog.NamedPort{Name: name, Port: 81 + n})
+			}
+			c.SetNode(catalog.Node{Name: target.Node})
+			c.SetService(catalog.Service{Node: target.Node, ID: target.ServiceID, Name: "web", Tags: words[1:2], Port: 80, Ports: ports})
+		}
+		_, h := trafficTables(states, &health.TrafficPolicy{Weights: []health.WeightRule{{Tag: "main", Percent: 100}}})
+		got, err := h.PlanDrain(c.Commit(), &health.SetDrain{Target: nodeTarget(0), Force: true})
+		if err != nil || fmt.Sprint(got.LostPorts) != want {
+			t.Errorf("%s: got %+v, %v, want %s", instances, got, err, want)
+		}
+	}
+}
+
 func TestDrainTargets(t *testing.T) {
 	c, h := trafficTables(strings.Fields("passing passing passing passing"), &health.TrafficPolicy{Weights: []health.WeightRule{{Node: "node-3"}}})
 	gone := func(node, id string) health.DrainTarget {

@@ -22,7 +22,8 @@ func hostWithSecrets(t *testing.T) (c *agenttest.Cluster, token string) {
 	s := c.Leader()
 	setWeb(t, s, 1, "passing")
 	s.Put(t, "/v1/txn", `[
-		{"Service": {"Verb": "set", "Node": "host", "Service": {"Service": "secret-a", "ID": "secret-1", "Tags": ["secret-tag"]}}},
+		{"Service": {"Verb": "set", "Node": "host", "Service": {"Service": "secret-a", "ID": "secret-1", "Tags": ["secret-tag"],
+			"Ports": [{"Name": "secret-port", "Port": 80, "Default": true}]}}},
 		{"Service": {"Verb": "set", "Node": "host", "Service": {"Service": "Secret-B", "ID": "secret-2"}}}]`)
 	for _, name := range []string{"web", "secret-a"} {
 		s.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "other", "Address": "192.0.2.2", "Service": {"Service": %q}}`, name))
@@ -66,7 +67,7 @@ func TestNodeDrainHidesUnreadableServices(t *testing.T) {
 					effect.Services[i].Name, _, _ = strings.Cut(effect.Services[i].Name, "-")
 				}
 				want := []client.DrainedService{{Name: "web", Selected: 1, Drained: 1, Available: 1}, {Name: "(hidden", Redacted: true}, {Name: "(hidden", Last: true, Redacted: true}}
-				if !slices.Equal(effect.Services, want) || len(effect.LostTags) > 0 {
+				if !slices.Equal(effect.Services, want) || len(effect.LostTags)+len(effect.LostPorts) > 0 {
 					t.Errorf("%s: got %+v", request, effect)
 				}
 				requestAs(t, a, token, "DELETE /v1/drains?node=host", http.StatusOK)

@@ -107,6 +107,8 @@ func drainNode(t *testing.T, b *browser) {
 	for _, s := range [][3]string{{"app-1", "web", "web-1"}, {"app-1", "db", "db-1"}, {"app-2", "web", "web-2"}} {
 		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": %q, "Address": "10.0.0.1", "Service": {"Service": %q, "ID": %q}}`, s[0], s[1], s[2]))
 	}
+	a.Put(t, "/v1/catalog/register", `{"Node": "app-1", "Address": "10.0.0.1",
+		"Service": {"Service": "web", "ID": "web-1", "Ports": [{"Name": "grpc", "Port": 90, "Default": true}]}}`)
 	var tooOld atomic.Bool
 	proxy := proxyTo(a)
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -135,6 +137,7 @@ func drainNode(t *testing.T, b *browser) {
 	askToForce := func() {
 		b.pressDrain("Drain: app-1")
 		b.until(`one('dialog tr', 'db10 (last instance)') && one('dialog tr', 'web11') && document.activeElement.matches('dialog input')`)
+		b.until(`one('dialog .problem', 'No instance of web is left to serve these named ports: grpc')`)
 		b.write(markup)
 		b.expectNoOverflow()
 		b.press("Enter")

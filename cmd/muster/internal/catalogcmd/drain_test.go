@@ -95,6 +95,17 @@ func TestDrainWaits(t *testing.T) {
 	}...)
 }
 
+func TestDrainWarnsOfALostPort(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t)
+	for id, more := range map[string]string{"old": "", "new": `, {"Name": "grpc", "Port": 90}`} {
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "n", "Address": "192.0.2.1",
+			"Service": {"Service": "shop", "ID": %q, "Ports": [{"Name": "http", "Port": 80, "Default": true}%s]}}`, id, more))
+	}
+	const warning = "Warning: this takes the last instance of shop that serves the named port grpc."
+	runDrainSteps(t, a, drainStep{"drain -dry-run -id=new", warning, 0}, drainStep{"drain -id=new", warning, 0})
+}
+
 func TestDrainNames(t *testing.T) {
 	t.Parallel()
 	a := agenttest.Start(t, agenttest.Name("agent"))
