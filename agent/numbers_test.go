@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -93,6 +94,39 @@ func TestRestoreWithAnAbsentServerHasShortNumbers(t *testing.T) {
 		c.Servers[1].Rerun()
 		c.Leader().Put(t, "/v1/snapshot", backup)
 		expectDigits(t, c.Leader(), "after the restore", 13)
+		c.Leader().Put(t, "/v1/snapshot", save(t, c.Leader()))
+		expectDigits(t, c.Leader(), "after the restore of a snapshot that was saved meanwhile", 13)
+	})
+}
+
+// The servers stop so soon after an election that they cannot have updated any file in its term.
+func TestRecoveryJustAfterAnElectionHasShortNumbers(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		dirs := map[string]string{}
+		c := agenttest.StartCluster(t, 3, 0, agenttest.Each(func(name string) []agenttest.Option {
+			dirs[name] = t.TempDir()
+			return []agenttest.Option{agenttest.OnDisk(dirs[name])}
+		}))
+		time.Sleep(10 * time.Second)
+		survivor := c.Followers()[0]
+		peers := fmt.Appendf(nil, `[{"id": %q}]`, survivor.NodeID())
+		record := filepath.Join(dirs[survivor.Name], "raft", "upgraded.json")
+		for _, s := range c.Servers {
+			if err := s.Stop(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := os.Stat(record); err != nil {
+			t.Fatal(err)
+		}
+		// This is the record that release 0.15 leaves if it has missed all terms after the first.
+		err := errors.Join(os.WriteFile(record, []byte(`{"Term":1}`), 0o600),
+			os.WriteFile(filepath.Join(dirs[survivor.Name], "raft", consensus.PeersFile), peers, 0o600))
+		if err != nil {
+			t.Fatal(err)
+		}
+		survivor.Rerun()
+		expectDigits(t, survivor, "after the recovery", 13)
 	})
 }
 
