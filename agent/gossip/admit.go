@@ -198,10 +198,11 @@ func (a *admission) conflictWithSelf(c candidate) (err error, ours bool) {
 	case sameName && sameID:
 		afterMove := ""
 		if a.self.server {
-			afterMove = "If the server was moved, stop the old host, and keep the new one; see docs/operations/recovery.md#copying-or-moving-a-server. The rest applies only to a clone. "
+			afterMove = "If the server was moved, stop the old host, and keep the new one; see docs/operations/recovery.md#copying-or-moving-a-server. "
 		}
-		err = incident.SameID.Mark(fmt.Errorf("another agent with the name %q and the node ID %s is running at %s; this agent is at %s. %s"+
-			"Restart this agent with a unique name and ID: muster agent -node=%s %s",
+		err = incident.SameID.Mark(fmt.Errorf("another agent with the name %q and the node ID %s is running at %s; this agent is at %s. "+
+			"If both addresses belong to this agent, stop it until \"muster members\" lists it as failed. %s"+
+			"The rest applies only to a clone. Restart this agent with a unique name and ID: muster agent -node=%s %s",
 			c.name, id, c.at, a.self.at, afterMove, c.name+"-2", withOtherID(id, c.name, a.self.server)))
 	case sameName:
 		err = sharedName(a.self.name, id, c.at, a.self.id, a.self.at, a.table.records.freeName(a.self.name))
