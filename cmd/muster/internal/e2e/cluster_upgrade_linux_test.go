@@ -141,6 +141,9 @@ func TestUpgrade(t *testing.T) {
 				repeatUpgrade(t, "second restore", busy, func(t *testing.T, _ uint64) { restoreAcrossUpgrade(t, released) })
 				repeatUpgrade(t, "named ports", busy, func(t *testing.T, _ uint64) { upgradeWithNamedPorts(t, released) })
 			}
+			if from == all[len(all)-1] {
+				repeatUpgrade(t, "moves", busy, func(t *testing.T, _ uint64) { moveDuringUpgrade(t, released) })
+			}
 			if from.protocol9 {
 				repeatUpgrade(t, "shared node", busy, func(t *testing.T, _ uint64) { upgradeSharedNode(t, released) })
 			}
