@@ -55,6 +55,11 @@ const (
 	OutsideCIDRs    Kind = "outside-cidrs"
 	Unresolved      Kind = "unresolved"
 	NoResponse      Kind = "no-response"
+
+	Lookup           Kind = "lookup" // a discovery entry has failed, perhaps with one of the next kinds
+	CloudCredentials Kind = "cloud-credentials"
+	CloudDenied      Kind = "cloud-denied"
+	NoInstance       Kind = "no-instance"
 )
 
 // Kinds of TLS errors on the server port.

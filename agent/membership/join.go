@@ -57,11 +57,11 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 		// therefore also fails if another agent has refused the join, and, with bootstrap_expect,
 		// if only this agent has responded.
 		if n == 0 || gossip.IsRefusal(err) {
-			return false, cmp.Or(err, errNothingToJoin)
+			return false, cmp.Or(errors.Join(lookupErr, err), errNothingToJoin)
 		}
 		other := func(m gossip.Member) bool { return m.ID != j.Inspector.Members.ID && m.Status == gossip.Alive }
 		if c.BootstrapExpect > 1 && !slices.ContainsFunc(j.Inspector.Members.Pool.Members(), other) {
-			return false, cmp.Or(err, incident.NoResponse.Mark(errors.New("only this agent responded")))
+			return false, cmp.Or(errors.Join(lookupErr, err), incident.NoResponse.Mark(errors.New("only this agent responded")))
 		}
 		j.Logger.Info(PhraseJoined, "contacted", n)
 		j.joined.Store(true)
