@@ -438,8 +438,11 @@ func (r *resolver) http() {
 	}
 	c.DiscoveryCacheMaxAge = r.duration("discovery_cache_max_age")
 	path := cmp.Or(r.text("ui_config.content_path"), "/ui/")
-	if !strings.HasPrefix(path, "/") || !strings.HasSuffix(path, "/") {
-		r.fail("ui_config.content_path", " must begin and end with a slash, but is %q", shorten(path))
+	if !strings.HasPrefix(path, "/") {
+		path = "/" + path
+	}
+	if !strings.HasSuffix(path, "/") {
+		path += "/"
 	}
 	if r.boolean("ui_config.enabled") {
 		c.UIPath = path

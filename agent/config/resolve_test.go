@@ -430,7 +430,6 @@ func TestFaults(t *testing.T) {
 		{"recursor without time", `dns_config { recursor_timeout = "-1s" }`, `dns_config.recursor_timeout must not be negative, but is -1s`},
 		{"HTTPS at a name", `addresses { https = "localhost" }`, `addresses.https must be an IP address, but is "localhost"`},
 		{"two web pages", `ui_config { enabled = true, dir = "/x" }`, `ui_config.dir and ui_config.enabled = true are mutually exclusive`},
-		{"path of the web page", `ui_config { content_path = "ui" }`, `ui_config.content_path must begin and end with a slash, but is "ui"`},
 		{"no fetching", `cache { entry_fetch_rate = 0 }`, `cache.entry_fetch_rate must not be 0`},
 		{"no burst", `cache { entry_fetch_max_burst = 0 }`, `cache.entry_fetch_max_burst must be at least 1, but is 0`},
 		{"WAN gossip at a name", `serf_wan = "x"`, at + `12: serf_wan must be an IP address, but is "x"`},
@@ -687,6 +686,8 @@ func TestWhereTheWebPageIs(t *testing.T) {
 	for text, want := range map[string]string{
 		``: "", `ui_config { enabled = true }`: "/ui/", `ui = true`: "/ui/", `ui_config { content_path = "/muster/" }`: "",
 		`ui_config { enabled = true, content_path = "/muster/" }`: "/muster/", `ui_config { enabled = true, content_path = "" }`: "/ui/",
+		`ui_config { enabled = true, content_path = "/muster" }`: "/muster/", `ui_config { enabled = true, content_path = "a/b" }`: "/a/b/",
+		`ui_config { enabled = true, content_path = "/" }`: "/",
 	} {
 		if c, err := resolved(testHost("10.0.0.1"), `data_dir = "/nowhere/muster"`, text); err != nil || c.UIPath != want {
 			t.Errorf("%s: got %+v (%v), want %q", text, c, err, want)
