@@ -108,6 +108,8 @@ type Faults struct {
 	Log func() error
 	// Stable is called before a term or a vote is stored.
 	Stable func() error
+	// Space is called before the free disk space is measured.
+	Space func()
 	// Disk replaces the operating system's file system for the log files and the marker files.
 	Disk vfs.FS
 	// Apply is called before the state machine receives entries.

@@ -1,6 +1,10 @@
 package consensus
 
-import "github.com/hashicorp/raft"
+import (
+	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+)
 
 // withFaults wraps the stores with the configured fault injection.
 func (cfg Config) withFaults(log raft.LogStore, stable raft.StableStore) (raft.LogStore, raft.StableStore) {
@@ -17,6 +21,17 @@ func (cfg Config) withFaults(log raft.LogStore, stable raft.StableStore) (raft.L
 		stable = &faultyStable{stable, cfg.Faults.Stable}
 	}
 	return log, stable
+}
+
+// diskSpace measures the free space, with the configured fault injection.
+func (cfg Config) diskSpace(dir string) (storage.Space, error) {
+	if cfg.Faults.Space != nil {
+		cfg.Faults.Space()
+	}
+	if cfg.faults.space != nil {
+		return cfg.faults.space(dir)
+	}
+	return storage.DiskSpace(dir)
 }
 
 // faultyLog is a log store that calls a fault injection hook before each write.

@@ -32,7 +32,7 @@ func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
 		// Write the marker file, which keeps a new server from voting, before raft.db is created.
 		// Otherwise a crash in between could leave a server that has no Raft state but may vote.
 		Initialize:   func() error { return markFresh(fs, cfg.Dir) },
-		BeforeChange: cfg.faults.files, DiskSpace: cfg.faults.space,
+		BeforeChange: cfg.faults.files, DiskSpace: cfg.diskSpace,
 	})
 	if err != nil {
 		return nil, err

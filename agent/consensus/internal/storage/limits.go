@@ -47,6 +47,9 @@ const (
 
 	// spaceMaxAge is how long a measurement of the free space is cached.
 	spaceMaxAge = time.Second
+	// spaceTimeout is how long a caller waits for a measurement of the free space. It delays the
+	// detection of a hung disk, and a working file system responds within milliseconds.
+	spaceTimeout = time.Second
 
 	// snapshotCheckBytes is how much of a snapshot is written between free space checks.
 	snapshotCheckBytes = 1 << 20

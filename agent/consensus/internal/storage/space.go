@@ -34,18 +34,19 @@ func (r *spaceGuard) reserveOf(s Space) int64 { return min(r.reserve, s.Total/ma
 // admit implements [Store.Admit]. It measures the free space only if the last measurement is older
 // than spaceMaxAge, or the space that it found has been used up.
 func (r *spaceGuard) admit(bytes, inFlight int) error {
-	if r == nil {
-		return nil
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.left >= int64(bytes) && time.Since(r.checked) < spaceMaxAge {
-		r.left -= int64(bytes)
+	if r == nil || r.take(bytes) {
 		return nil
 	}
 	seen, err := r.measure(r.dir)
 	if err != nil {
-		return nil // if the disk is failing, the write will report that
+		return nil // if the disk fails or hangs, the write will reveal that
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	// A concurrent caller may have recorded a measurement meanwhile. Recording this one too would
+	// forget the bytes that have been admitted since.
+	if r.takeLocked(bytes) {
+		return nil
 	}
 	reserve := r.reserveOf(seen)
 	unwritten := int64(inFlight) + r.claimed.Load()
@@ -59,6 +60,23 @@ func (r *spaceGuard) admit(bytes, inFlight int) error {
 	}
 	return fmt.Errorf("%w%s: %s has %s free, and a reserve of %s is kept for Raft metadata and snapshots%s; writes resume automatically when space is available",
 		ErrFull, r.where(), r.dir, mebibytes(seen.Free), mebibytes(reserve), pending)
+}
+
+// take deducts bytes from the space that the last measurement has left, and reports whether that
+// was possible. It is not possible if the measurement is too old, or has left too little space.
+func (r *spaceGuard) take(bytes int) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.takeLocked(bytes)
+}
+
+// takeLocked is [spaceGuard.take] for a caller that holds r.mu.
+func (r *spaceGuard) takeLocked(bytes int) bool {
+	if r.left < int64(bytes) || time.Since(r.checked) >= spaceMaxAge {
+		return false
+	}
+	r.left -= int64(bytes)
+	return true
 }
 
 // claim sets space aside for a snapshot. Otherwise the log could grow into that space

@@ -69,10 +69,11 @@ func Open(opts Options) (*Store, error) {
 		s.Snapshots = &Snapshots{store: raft.NewInmemSnapshotStore()}
 		return s, nil
 	}
-	s.guard = &spaceGuard{server: opts.Server, dir: s.dir, reserve: opts.Reserve, measure: DiskSpace}
+	meter := &spaceMeter{diskSpace: DiskSpace}
 	if opts.DiskSpace != nil {
-		s.guard.measure = opts.DiskSpace
+		meter.diskSpace = opts.DiskSpace
 	}
+	s.guard = &spaceGuard{server: opts.Server, dir: s.dir, reserve: opts.Reserve, measure: meter.measure}
 	if err := s.open(opts); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
@@ -197,11 +198,12 @@ func (s *Store) undoPartialBootstrap() error {
 }
 
 // Admit returns ErrFull if a command of the given size would use the reserve. inFlight is
-// the size of all commands that are not on disk yet, including this one.
+// the size of all commands that are not on disk yet, including this one. Admit returns nil if the
+// free space cannot be measured within spaceTimeout.
 func (s *Store) Admit(bytes, inFlight int) error { return s.guard.admit(bytes, inFlight) }
 
 // Space returns the size and free space of the store's file system. It returns false for an
-// in-memory store, or if the measurement fails.
+// in-memory store, or if the measurement fails or takes longer than spaceTimeout.
 func (s *Store) Space() (Space, bool) {
 	if s.guard == nil {
 		return Space{}, false
