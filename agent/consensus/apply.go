@@ -24,6 +24,8 @@ import (
 //   - ErrFull, if the disk has too little free space.
 //   - ErrTimeout, if there is no result within ApplyTimeout, or ctx is done first. The command may
 //     still take effect, as after every error that matches ErrUncertain.
+//   - ErrTimeout as soon as the disk hangs, if the command can be repeated at another leader; see
+//     [Node.giveUpOnHang].
 //
 // If the disk has failed or hangs, the error also wraps a [Fault].
 //
@@ -52,7 +54,7 @@ func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 		entry.Extensions = tag[:]
 	}
 	var response any
-	err := n.await(ctx, ApplyTimeout, func() (err error) {
+	err := n.awaitUnless(ctx, ApplyTimeout, func() error { return n.giveUpOnHang(a) }, func() (err error) {
 		defer n.gate.leave(len(data))
 		response, err = n.propose(p, entry, term)
 		return err
@@ -65,6 +67,19 @@ func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 		return nil, n.withFault(err)
 	}
 	return response, nil
+}
+
+// giveUpOnHang returns ErrTimeout if a write should no longer wait for this server's disk, because
+// the disk hangs and another voter can take over. The agent that received the write from its client
+// then repeats the write at the next leader. Otherwise the write would wait for ApplyTimeout, and
+// the later check results of that agent would wait behind it.
+//
+// A write without an ID cannot be repeated, so it keeps waiting for the disk to recover.
+func (n *Node) giveUpOnHang(a *attempt.Attempt) error {
+	if n.stores.watch.hanging() == nil || a.ID == (attempt.ID{}) || n.onlyVoter() {
+		return nil
+	}
+	return ErrTimeout
 }
 
 // propose passes an entry to Raft and waits for its result. It returns ErrNotLeader if the current
@@ -105,6 +120,12 @@ func (n *Node) propose(p *proposal, entry raft.Log, term uint64) (any, error) {
 // otherwise still be running. If the node is stopping, await returns ErrStopped without running
 // call.
 func (n *Node) await(ctx context.Context, limit time.Duration, call func() error) error {
+	return n.awaitUnless(ctx, limit, func() error { return nil }, call)
+}
+
+// awaitUnless is like [Node.await], but also stops waiting if giveUp returns an error, and returns
+// that error. It calls giveUp at the start, and whenever the leadership may have changed.
+func (n *Node) awaitUnless(ctx context.Context, limit time.Duration, giveUp, call func() error) error {
 	done := make(chan error, 1)
 	if !n.begin() {
 		return ErrStopped
@@ -119,19 +140,26 @@ func (n *Node) await(ctx context.Context, limit time.Duration, call func() error
 		defer timer.Stop()
 		late = timer.C
 	}
-	select {
-	case err := <-done:
-		return err
-	case <-late:
-		return n.withFault(fmt.Errorf("%w (waited %v)", ErrTimeout, limit))
-	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", ErrTimeout, context.Cause(ctx))
-	case <-n.abandoned:
-		select {
-		case err := <-done: // prefer a result that arrived at the same moment
+	for {
+		changed := n.Changed()
+		if err := giveUp(); err != nil {
 			return err
-		default:
-			return fmt.Errorf("%w: %w", ErrStopped, ErrUncertain)
+		}
+		select {
+		case err := <-done:
+			return err
+		case <-changed:
+		case <-late:
+			return n.withFault(fmt.Errorf("%w (waited %v)", ErrTimeout, limit))
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", ErrTimeout, context.Cause(ctx))
+		case <-n.abandoned:
+			select {
+			case err := <-done: // prefer a result that arrived at the same moment
+				return err
+			default:
+				return fmt.Errorf("%w: %w", ErrStopped, ErrUncertain)
+			}
 		}
 	}
 }
