@@ -22,8 +22,8 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 		return (*discovery.Cache)(s.cache).TryRead(o, q)
 	}
 	// Leave the special cases to Read: a query for another datacenter, the agent's recovery token,
-	// and a server that lags behind the leader, which sends its stale reads to another server.
-	if s.isRemote(o.Datacenter) || s.Behind() != nil || s.rejectRecovery(o.Token) != nil {
+	// and a server that lags or whose disk has failed, which asks another server.
+	if s.isRemote(o.Datacenter) || s.detour.outdated() || s.rejectRecovery(o.Token) != nil {
 		return nil, meta, false
 	}
 	began := time.Now()

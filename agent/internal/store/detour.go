@@ -19,9 +19,12 @@ import (
 //
 // Other stale reads stay local, so that their results never go back in time. Another server still
 // checks their token.
+//
+// A server whose disk has failed makes the same detour for stale reads; see [detour.stranded]. It
+// also sends its writes and all reads that need a leader to another server, as a client agent does.
 type detour struct {
 	*replica.Store
-	others forward.Reader
+	others *forward.Store
 	acls   bool
 	failed atomic.Pointer[time.Time] // when the other servers last timed out
 }
@@ -33,8 +36,39 @@ type readResult struct {
 	err   error
 }
 
+// stranded reports whether this server's disk fails or hangs while another server is alive. Such a
+// server cannot store new log entries, so its state falls behind. It may not even learn of a new
+// leader, because Raft follows a leader only after it has stored that leader's term.
+func (d *detour) stranded() bool {
+	return d.Node.Fault() != nil && len(d.others.Servers.List()) > 0
+}
+
+// outdated reports whether another server probably has a more recent state than this server.
+func (d *detour) outdated() bool { return d.Behind() != nil || d.stranded() }
+
+// Apply makes one attempt to execute a command.
+//
+// It chooses one route, and never tries the other route after a failure, because the command may
+// have taken effect. Only [Store.applyOnce] repeats a command. A repetition may take the other
+// route, but has the same ID, by which the leader recognizes it. On both routes, an attempt can no
+// longer overtake a later write once Apply has returned.
+//
+// A command that only servers may send always takes the local route. Another server would reject
+// the command, because it cannot tell the detour from the request of a client agent.
+func (d *detour) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
+	if d.stranded() && !state.ServersOnly(cmd) {
+		return d.others.Apply(ctx, o, cmd)
+	}
+	return d.Store.Apply(ctx, o, cmd)
+}
+
 // Read evaluates a query.
 func (d *detour) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	// The anti-entropy sync needs such reads. If they waited here for a leader, this server's check
+	// results would wait behind them.
+	if o.Mode != mvcc.Stale && d.stranded() {
+		return d.others.Read(ctx, o, q)
+	}
 	if o.Index == 0 {
 		if r := d.elsewhere(ctx, o, q); r != nil {
 			return r.value, r.meta, r.err
@@ -50,10 +84,10 @@ func (d *detour) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	return value, meta, err
 }
 
-// elsewhere returns another server's result or denial for a stale read while this server lags. It
-// returns nil if the read must be served from the local state.
+// elsewhere returns another server's result or denial for a stale read while this server is
+// outdated. It returns nil if the read must be served from the local state.
 func (d *detour) elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) *readResult {
-	if o.Mode != mvcc.Stale || d.Behind() == nil || d.Trusted() != nil {
+	if o.Mode != mvcc.Stale || !d.outdated() || d.Trusted() != nil {
 		return nil
 	}
 	if state.Subscribable(q) && !o.Past.Asked() {

@@ -62,6 +62,7 @@ type Store struct {
 	cached, discovery forward.Reader
 	access            *access.Access
 	cache             *forward.Copies // nil on a server
+	detour            *detour         // the backend of a server; nil on a client agent
 }
 
 // New returns a Store. Its caches are refreshed until ctx is done.
@@ -71,8 +72,8 @@ func New(ctx context.Context, c Config) *Store {
 		c.Remote.Admit = s.rejectRecovery
 	}
 	if c.Replica != nil {
-		s.backend = &detour{Store: c.Replica, others: c.Forward, acls: c.Tokens != nil}
-		s.cached, s.discovery = s, forward.Settled{From: s, Servers: c.Forward}
+		s.detour = &detour{Store: c.Replica, others: c.Forward, acls: c.Tokens != nil}
+		s.backend, s.cached, s.discovery = s.detour, s, forward.Settled{From: s, Servers: c.Forward}
 		if c.Tokens != nil {
 			s.access = access.Server(c.Node, c.Tokens.Recovery, s, c.Replica.View, c.Rights)
 		}
