@@ -51,8 +51,14 @@ func (s *Status) Datacenters(ctx context.Context) ([]string, error) {
 }
 
 // Answer serves a status RPC with the leader and peers known to this server.
+//
+// Like the response to a stale read, the reply states this server's lag. A client agent therefore
+// moves away from a server that has lost the leader, even if the agent sends no other requests.
 func (s *Status) Answer(_ context.Context, _ *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
-	return peer.SendJSON(send, s.here())
+	return peer.SendJSON(func(reply rpc.Reply) error {
+		reply.Meta = mvcc.Meta{Mode: mvcc.Stale, LastContact: s.Replica.Lag()}
+		return send(reply)
+	}, s.here())
 }
 
 // statusReport holds the RPC addresses of the leader and the peers.
