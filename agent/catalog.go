@@ -24,6 +24,7 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 	return local.New(local.Config{
 		Node:                *n.self.Load(),
 		DataDir:             c.DataDir,
+		Disk:                p.network.RegistryDisk,
 		Started:             p.started,
 		BootID:              p.network.bootID(),
 		CheckUpdateInterval: c.CheckUpdateInterval,

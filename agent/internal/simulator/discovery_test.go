@@ -33,9 +33,10 @@ const (
 	catchUpTime = 20 * time.Second
 )
 
-// TestDiscovery runs two kinds of histories. One kind compares DNS answers with a model of the
-// registrations while links fail. The other compares every committed state with the applications'
-// actual condition during everyday operations.
+// TestDiscovery runs three kinds of histories. Two kinds compare DNS answers with a model of the
+// registrations, one while links fail, and one while logs and data directories stall. The third
+// compares every committed state with the applications' actual condition during everyday
+// operations.
 func TestDiscovery(t *testing.T) {
 	parallel.Long(t)
 	first := *seedFlag
@@ -49,6 +50,14 @@ func TestDiscovery(t *testing.T) {
 				runHistory(t, first+n, func(h *history) { h.operate(multipliers...) })
 			})
 		}
+		t.Run(fmt.Sprint("stalls/seed=", first+n), func(t *testing.T) {
+			t.Parallel()
+			runHistory(t, first+n, func(h *history) {
+				h.addServers(2, 2, 2)
+				h.form()
+				newDiscovery(h, 2).checkStalls()
+			})
+		})
 		t.Run(fmt.Sprint("links/seed=", first+n), func(t *testing.T) {
 			t.Parallel()
 			runHistory(t, first+n, func(h *history) {

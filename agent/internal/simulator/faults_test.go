@@ -65,6 +65,7 @@ func (h *history) injectFaults() {
 			}
 		}
 	}
+	n.pending.Go(n.injectStalls)
 	for end := time.Now().Add(faultTime); time.Now().Before(end) && h.ctx.Err() == nil; {
 		name, target, random := pick(n.random, enabled...), pick(n.random, h.servers...), h.random()
 		if leader, prefer := h.leader(), n.random.IntN(2) == 0; leader != nil && prefer {

@@ -23,6 +23,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/recovery"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
 	"github.com/muster-sd/muster/agent/listen"
+	"github.com/muster-sd/muster/agent/logging"
 	"github.com/muster-sd/muster/agent/state"
 )
 
@@ -71,6 +72,9 @@ type server struct {
 
 	// tamper changes entries before this server applies them.
 	tamper atomic.Pointer[func([]*raft.Log)]
+
+	// log is the log destination of the latest stall, or nil. It works again when that stall ends.
+	log atomic.Pointer[logging.Queue]
 
 	diskHangs, diskFails, applyHangs, syncFails period
 }
@@ -167,8 +171,9 @@ func (s *server) start() {
 		Network: agent.Network{
 			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, DialCheck: dialCheck, Host: bootedHost{p.host, s.boots}, Probes: p.host, Reconnect: time.Second,
 			Protocol: protocol, LiveHeap: func() int64 { return 0 }, Machine: func(m *state.Machine) { p.machine = m },
-			Now:    func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) },
-			Faults: consensus.Faults{Log: p.beforeWrite, Stable: p.beforeWrite, Disk: s.disk, Apply: p.beforeApply, Voted: p.voted},
+			Now:          func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) },
+			Faults:       consensus.Faults{Log: p.beforeWrite, Stable: p.beforeWrite, Space: p.awaitDisk, Disk: s.disk, Apply: p.beforeApply, Voted: p.voted},
+			RegistryDisk: registryDisk{p: p},
 		},
 	})
 	if err != nil {

@@ -38,6 +38,8 @@ var rarePaths = map[string]string{
 	"writes in an election": "writes have met an election",
 	"abandoned writes":      "all abandoned writes were overtaken",
 	"lagging follower":      "lags despite a leader",
+	"stalled log":           "FAULT " + stalledLog.name,
+	"hung data directory":   "FAULT " + hungDirectory.name,
 	"lock delay":            "lock was acquired after a delay",
 
 	"ACLs":               "FEATURE " + withACLs,
@@ -128,7 +130,8 @@ func (c *coverage) missing() []string {
 	return paths
 }
 
-// logHandler adds a process's log to the trace.
+// logHandler adds a process's log to the trace. It also passes the log to the machine's
+// destination, which may have stalled.
 type logHandler struct{ p *process }
 
 func (l logHandler) Enabled(_ context.Context, level slog.Level) bool {
@@ -142,6 +145,9 @@ func (l logHandler) Handle(_ context.Context, r slog.Record) error {
 		return true
 	})
 	l.p.h.trace.add("    %s: %s%s", l.p.name, r.Message, &text)
+	if queue := l.p.log.Load(); queue != nil {
+		fmt.Fprintln(queue, r.Message, &text)
+	}
 	return nil
 }
 
