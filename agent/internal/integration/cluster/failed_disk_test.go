@@ -33,15 +33,15 @@ func forEachDiskFault(t *testing.T, test func(t *testing.T, breakDisk func(*disk
 //
 // The agents write nothing by themselves, so only the test's requests reveal a fault. Their node
 // IDs are fixed, so that with six client agents, each server is the first choice of at least one.
-func startWithDisks(t *testing.T, clients int) (*agenttest.Cluster, map[string]*disk) {
+func startWithDisks(t *testing.T, clients int, options ...agenttest.Option) (*agenttest.Cluster, map[string]*disk) {
 	disks := map[string]*disk{}
 	c := agenttest.StartCluster(t, 3, clients, agenttest.HCL(`disable_coordinates = true`), agenttest.Each(func(name string) []agenttest.Option {
 		d := new(disk)
 		disks[name] = d
-		return []agenttest.Option{
+		return append([]agenttest.Option{
 			agenttest.HCL(fmt.Sprintf("node_id = %q", integration.UUID(len(disks)))),
 			agenttest.Faults(consensus.Faults{Log: d.call, Stable: d.call, Space: func() { _ = d.call() }}),
-		}
+		}, options...)
 	}))
 	t.Cleanup(func() {
 		for _, d := range disks {
@@ -186,6 +186,19 @@ func TestLastServerWithFailedDiskMakesNoDetour(t *testing.T) {
 		})
 		if err := former.WriteKey(t.Context(), "key", ""); err == nil || !strings.Contains(err.Error(), "disk") {
 			t.Errorf("got %v, want an error that names the disk", err)
+		}
+	})
+}
+
+// Another server would deny an etcd write that took the detour, and the client would give up
+// instead of trying another server.
+func TestServersOnlyCommandsTakeNoDetour(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c, disks := startWithDisks(t, 0, agenttest.Etcd())
+		former := depose(t, c, disks, (*disk).fail)
+		got := integration.Do(t, http.MethodPost, "http://"+former.EtcdAddr()+"/v3/kv/put", `{"key": "YQ=="}`)
+		if got.Code != http.StatusServiceUnavailable {
+			t.Errorf("got %d %s, want status 503", got.Code, got.Body)
 		}
 	})
 }
