@@ -29,10 +29,10 @@ If quorum is permanently lost, see "muster operator raft recover -h".
 // it.
 const (
 	noServers       = "No known Consul servers"
-	noServersAdvice = `This agent cannot reach a server. If "muster members" lists no server, run
-"muster join ADDRESS" or set retry_join. If the servers have failed, start them; if their
-data is lost, see "muster operator raft recover -h". Local services, checks and maintenance
-mode can still be read and changed.
+	noServersAdvice = `This agent cannot reach a server. If "muster members" lists no server, set
+retry_join, or run "muster join ADDRESS" on a server, with this agent's address. If the servers
+have failed, start them; if their data is lost, see "muster operator raft recover -h". Local
+services, checks and maintenance mode can still be read and changed.
 `
 )
 

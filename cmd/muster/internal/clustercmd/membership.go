@@ -23,6 +23,9 @@ func joinCommand() *cli.Command {
 All addresses are tried, and one success is enough. To join at every start, set
 retry_join instead.
 
+With ACLs, a client agent that has no server cannot validate tokens, and refuses this
+command. Run the command on a server instead, with the client agent's address.
+
 Clusters cannot be merged: the command fails if the agents belong to different clusters.
 To move an agent, make it leave, and restart it with an empty data directory.
 Keep a server's old directory: it may hold the only copy of its cluster's data.`,

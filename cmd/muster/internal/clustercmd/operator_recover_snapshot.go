@@ -81,7 +81,8 @@ func (r *recoverRunner) printSnapshotSteps(w io.Writer, path string) {
 	for i, step := range append(steps,
 		"Start this server with its usual configuration. It becomes the leader.",
 		"Then start the other servers with empty data directories and retry_join. They join as new servers.",
-		`If the servers have new addresses, run "muster join ADDRESS" at one client agent, and update retry_join on all.`,
+		`If the servers have new addresses, run "muster join ADDRESS" on this server as soon as it is the leader,`+
+			"\n   with the address of one client agent. Then update retry_join on all agents.",
 		"Repair the tokens that changed after the snapshot: see docs/operations/recovery.md.",
 		`Verify the result with "muster operator raft list-peers", then run "muster snapshot save".`) {
 		fmt.Fprintf(w, "%d. %s\n", i+1, step)

@@ -41,6 +41,10 @@ func TestRecoverFromSnapshot(t *testing.T) {
 	if got := run("-snapshot=good new"); got.Code != 0 || !strings.Contains(got.Out, "datacenter east") || !strings.Contains(got.Out, "Nothing was written") {
 		t.Errorf("without -write: %+v", got)
 	}
+	// A client agent without servers cannot validate a token, so with ACLs it would refuse the join.
+	if got := run("-snapshot=good new"); !strings.Contains(got.Out, `"muster join ADDRESS" on this server`) {
+		t.Errorf("the steps do not advise a join from the server: %s", got.Out)
+	}
 	if left := clitest.FileNames(t, "new"); left != "raft" {
 		t.Errorf("the directory has %q", left)
 	}
