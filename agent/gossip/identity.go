@@ -123,7 +123,10 @@ func (i *identity) checkMember(m meta) error {
 		return err
 	}
 	if i.foreign(m.tags) && i.cluster() == "" {
-		return fmt.Errorf("it belongs to cluster %s, which a recovery has separated from this agent's: %w. This agent waits for its own servers; if they are gone for good, run \"muster join\" at this agent",
+		return fmt.Errorf("it belongs to cluster %s, which a recovery has separated from this agent's: %w. "+
+			"This agent waits for its own servers; if they are gone for good, run \"muster join\" at this agent. "+
+			"If ACLs refuse that, stop this agent, delete serf/local.snapshot in its data directory "+
+			"(gossip/local.snapshot if the directory came from Consul), and start the agent with the other cluster's servers in retry_join",
 			m.tags[ClusterTag], errForeign)
 	}
 	if i.foreign(m.tags) {
