@@ -15,6 +15,7 @@ type cause struct{ text, fix, command string }
 var (
 	otherKey = cause{"the gossip encryption keys differ",
 		"Change only the agent that is cut off: give it the cluster's key in encrypt, or none if the cluster has none. Delete serf/local.keyring in its data directory, and restart it. " +
+			"If that directory came from Consul, delete gossip/local.keyring instead, because a return to Consul needs the files in serf/. " +
 			"To enable encryption in a running cluster, see " + gossipProcedure + ".", "muster keyring -list"}
 	otherCluster = cause{"the agents belong to different clusters",
 		"Check retry_join. Before you change a server, run \"muster doctor\" at the servers of both sides, which compares their data. " + twoClustersFix +
