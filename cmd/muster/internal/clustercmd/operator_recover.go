@@ -46,7 +46,8 @@ server. The command verifies the snapshot, and refuses a directory that has Raft
 -write copies the snapshot to recovery.snap in that directory. At its next start, the
 server loads and removes that file, and leads the recovered cluster. Start the other
 servers with empty data directories. If you prepare several servers for a recovery, the
-cluster recovers from the server with the newest data.`,
+cluster recovers from the server with the newest data. To cancel the recovery, delete
+recovery.snap before the server starts.`,
 		Examples: []cli.Example{
 			{Description: "Review the recovery plan", Line: "muster operator raft recover /mnt/srv1/data /mnt/srv2/data"},
 			{Description: "Recover from the recommended server", Line: "muster operator raft recover -write /mnt/srv1/data /mnt/srv2/data"},
