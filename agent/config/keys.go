@@ -258,7 +258,7 @@ var agentKeys = []Key{
 	{Path: "enable_local_script_checks", Type: Bool, Flag: "enable-local-script-checks", Usage: "allow script checks in configuration files, but not through the HTTP API"},
 	{Path: "disable_remote_exec", Type: Bool, Usage: "disable remote execution with `muster exec`"},
 	{Path: "session_ttl_min", Type: Duration, Usage: "minimum session TTL"},
-	{Path: "check_update_interval", Type: Duration, Usage: "maximum delay before new check output is synced to the catalog when the status is unchanged"},
+	{Path: "check_update_interval", Type: Duration, Usage: "average delay before new check output is synced to the catalog when the status is unchanged; each delay is random, between 0.5 and 1.5 times this value"},
 	{Path: "docker_services", Type: Bool, Flag: "docker-services", Usage: "register the Docker containers that have the label muster.service"},
 	{Path: "check_probe_cidrs", Type: Strings, Derived: true, Reloadable: true, Usage: "CIDR blocks in which the agent probes the ports of health checks between check runs, so that it notices a crashed application at once. By default, the agent probes this host's private container networks, except those that can lead to other machines. An empty list turns probing off"},
 	{Path: "check_output_max_size", Type: Int, Range: positive, Flag: "check_output_max_size", Usage: "maximum size of check output in `bytes`"},
