@@ -122,6 +122,9 @@ func (d *decoder) unknown(n *node, m member, path string, s *shape, f *field) {
 		// The member starts at the same position as its object, so it is the label of an HCL block.
 		block := strings.TrimSuffix(path, "."+shorten(m.key))
 		hint = fmt.Sprintf(" (block labels are not supported: write %s { … } with the name inside)", block)
+	case s == table.paths["service.ports"].shape && m.value.kind == syntax.Number && !hasName(n):
+		// The user wrote a service's ports in the form of the agent's own ports.
+		hint = fmt.Sprintf(" (write ports = [{ name = %q, port = NUMBER, default = true }, …])", shorten(m.key))
 	case strings.Contains(m.key, ".") && table.paths[strings.ToLower(m.key)] != nil:
 		// The user wrote a dotted path, as messages do. Files must use nested blocks instead.
 		object, name, _ := strings.Cut(strings.ToLower(m.key), ".")
@@ -137,6 +140,11 @@ func (d *decoder) unknown(n *node, m member, path string, s *shape, f *field) {
 	d.errs.add(m.pos, "invalid config key %s%s", path, hint)
 }
 
+// hasName reports whether the object n has the key "name".
+func hasName(n *node) bool {
+	return slices.ContainsFunc(n.members, func(m member) bool { return strings.EqualFold(m.key, "name") })
+}
+
 // meantKey returns the path of the key that an unknown key of n probably stands for, or "".
 func meantKey(n *node, s *shape, key string) string {
 	near := table.nearest(s, key)
@@ -146,8 +154,7 @@ func meantKey(n *node, s *shape, key string) string {
 	// The file may be a bare service definition without its "service" block, such as the body of an
 	// HTTP registration. A "name" key suggests that, because every service has one and the agent's
 	// own settings do not.
-	named := slices.ContainsFunc(n.members, func(m member) bool { return strings.EqualFold(m.key, "name") })
-	if named || near == "" || strings.HasPrefix(near, "check.") {
+	if hasName(n) || near == "" || strings.HasPrefix(near, "check.") {
 		for name, f := range table.paths["service"].shape.fields {
 			if squash(name) == squash(key) {
 				return f.key.Path

@@ -27,6 +27,7 @@ func TestDecodeFaults(t *testing.T) {
 		{"unknown key with a neighbour", "json", `{"ports": {"htpp": 1}}`, `f.json:1:12: invalid config key ports.htpp (did you mean "ports.http"?)`},
 		{"unknown key of another object", "hcl", `udp_answer_limit = 3`, `f.hcl:1:1: invalid config key udp_answer_limit (did you mean "dns_config.udp_answer_limit"?)`},
 		{"dotted key", "hcl", `ports.http = 1`, `f.hcl:1:1: invalid config key ports.http`},
+		{"service ports in the form of the agent's", "hcl", `service { name = "a", ports { http = 8080 } }`, `(write ports = [{ name = "http", port = NUMBER, default = true }, …])`},
 		{"label of a block", "hcl", `service "web" { port = 1 }`, `f.hcl:1:9: invalid config key service.web (block labels are not supported: write service { … } with the name inside)`},
 		{"path in place of a key", "hcl", `ports.http = 80`, `f.hcl:1:1: invalid config key ports.http (write ports { http = … })`},
 		{"deep path in place of a key", "json", `{"tls.defaults.ca_file": "x"}`, `f.json:1:2: invalid config key tls.defaults.ca_file (write tls { defaults { ca_file = … } })`},
