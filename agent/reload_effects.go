@@ -12,8 +12,9 @@ import (
 )
 
 // watchReload finds the effects that a reload has even if the configuration is unchanged: new
-// certificate files, and services or checks that are restored from the configuration. Call it
-// before the reload, and call the returned function afterwards to list those changes.
+// certificate files, and services or checks that are restored from the configuration. It also finds
+// the services that stay registered although their definitions were removed. Call it before the
+// reload, and call the returned function afterwards to list those changes.
 func (a *Agent) watchReload(old, next *config.Config) func() []config.Change {
 	services, checks := map[string]*catalog.Service{}, map[string]bool{}
 	for _, s := range a.local.Services() {
@@ -32,7 +33,9 @@ func (a *Agent) watchReload(old, next *config.Config) func() []config.Change {
 			}
 		}
 		sameService := unchanged(old.Services, next.Services, func(r check.Registration) string { return r.Service.ID })
+		remaining := map[string]bool{}
 		for _, s := range a.local.Services() {
+			remaining[s.ID] = true
 			if sameService[s.ID] && !reflect.DeepEqual(s, services[s.ID]) {
 				restoredServices = append(restoredServices, s.ID)
 			}
@@ -43,13 +46,20 @@ func (a *Agent) watchReload(old, next *config.Config) func() []config.Change {
 				restoredChecks = append(restoredChecks, c.ID)
 			}
 		}
+		var keptServices []string
+		for _, r := range old.Services {
+			if _, isConfigured := sameService[r.Service.ID]; !isConfigured && remaining[r.Service.ID] {
+				keptServices = append(keptServices, r.Service.ID)
+			}
+		}
+		const kept = `removed from the files, but still registered over HTTP until "muster services deregister"`
 		const restored = "restored from the configuration"
 		return slices.Concat(listChange("checks", restored, restoredChecks), listChange("services", restored, restoredServices),
-			listChange("tls", "with new certificates since the last reload", files))
+			listChange("services", kept, keptServices), listChange("tls", "with new certificates since the last reload", files))
 	}
 }
 
-// unchanged returns the IDs of the definitions that are equal in both lists.
+// unchanged maps the ID of each definition in next to whether old has an equal definition.
 func unchanged[D any](old, next []D, id func(D) string) map[string]bool {
 	before, same := map[string]D{}, map[string]bool{}
 	for _, d := range old {

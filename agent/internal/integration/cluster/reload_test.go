@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -215,4 +216,28 @@ func testReloadWithoutChangesSyncsNothing(t *testing.T) {
 			t.Errorf("%s: the log has %d syncs, and had %d:\n%s", c.what, n, before, log)
 		}
 	}
+}
+
+func TestReloadNamesAnInstanceThatStaysRegistered(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		a := agenttest.Start(t)
+		reload := func(fragment string) string {
+			t.Helper()
+			cfg, err := a.Load(fragment)
+			if err != nil {
+				t.Fatal(err)
+			}
+			report, err := a.Reload(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return fmt.Sprint(report)
+		}
+		reload(`services = [{ name = "kept" }, { name = "gone" }, { name = "configured" }]`)
+		a.Put(t, "/v1/agent/service/register", `{"Name": "kept"}`)
+		const want = `1 removed from the files, but still registered over HTTP until "muster services deregister" (kept)`
+		if got := reload(`service { name = "configured" }`); !strings.Contains(got, want) {
+			t.Errorf("the reload reports %s", got)
+		}
+	})
 }
