@@ -36,6 +36,10 @@ var (
 	outsideCIDRs    = cause{"the address is outside serf_lan_allowed_cidrs", "Add its network to that setting on the other agents, and restart them. " + oneAtATime, logCommand}
 	tooMany         = cause{"a connection limit is reached", "Raise limits.rpc_max_conns_per_client on the servers.", logCommand}
 	unresolved      = cause{"the names in retry_join do not resolve", "Correct retry_join or the host's resolver.", logCommand}
+	lookupFails     = cause{"the lookup of an entry in retry_join fails", "Correct the cause that the agent's log names; see docs/operations/cluster.md#cloud-auto-join.", logCommand}
+	noCloudKey      = cause{"it has no valid credentials for the cloud in retry_join", "Give the instance a role or a service account, or renew the credentials that the agent uses.", logCommand}
+	cloudDenies     = cause{"it lacks the permission to list the cloud's instances", "Grant ec2:DescribeInstances on AWS, or compute.instances.list on Google Cloud.", logCommand}
+	noInstance      = cause{"no running instance has the tag in retry_join and a usable address", "Start and tag the servers, or correct the tag, region, zones or addr_type in retry_join.", logCommand}
 	noResponse      = cause{"no agent responds at the addresses in retry_join",
 		"List the current servers with their gossip port in retry_join, start them, and open that port in the firewall.", logCommand}
 
@@ -78,6 +82,7 @@ var joinFaults = []struct {
 }{
 	{incident.SameID, sameID}, {incident.SameName, sameName}, {incident.OtherKey, otherKey}, {incident.OtherDatacenter, otherDatacenter},
 	{incident.OtherHistory, otherHistory}, {incident.OtherCluster, otherCluster}, {incident.OtherPool, otherPool}, {incident.OutsideCIDRs, outsideCIDRs},
+	{incident.CloudCredentials, noCloudKey}, {incident.CloudDenied, cloudDenies}, {incident.NoInstance, noInstance}, {incident.Lookup, lookupFails},
 	{incident.Unresolved, unresolved}, {incident.NoResponse, noResponse},
 }
 

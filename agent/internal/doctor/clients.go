@@ -33,6 +33,12 @@ func (in *Incidents) HTTPFailed(r *http.Request, route string, status int, reaso
 			reason = http.StatusText(status)
 		}
 	}
+	// The response has Consul's wording, which suggests a setting that has no effect in Muster.
+	if strings.HasPrefix(route, "/v1/agent/connect/") || strings.HasPrefix(route, "/v1/connect/") {
+		if status == http.StatusInternalServerError || status == http.StatusNotImplemented {
+			reason = "Muster has no service mesh, so turn the mesh off in that client, as with Traefik's connectAware = false"
+		}
+	}
 	in.sample(kind, route, func() string {
 		if dc := r.URL.Query().Get("dc"); dc != "" {
 			path += "?dc=" + dc
