@@ -31,7 +31,7 @@ func moveDuringUpgrade(t *testing.T, released string) {
 	wildcard.Stop(t, syscall.SIGKILL)
 	wildcard.Binary, wildcard.Flags = next, []string{"-bind=0.0.0.0", "-advertise=127.0.0.31"}
 	wildcard.Start(t)
-	awaitMove(t, c, wildcard, "127.0.0.31", func(string) {})
+	awaitNewAddress(t, c, wildcard, "127.0.0.31", func(string) {})
 
 	// An upgraded leader with old followers keeps the new address of an old client agent.
 	leader := c.Followers(c.Leader(t))[0]
@@ -51,7 +51,7 @@ func moveDuringUpgrade(t *testing.T, released string) {
 	old.Flags = []string{"-bind=127.0.0.32", "-advertise=127.0.0.32"}
 	old.Start(t)
 	hadNewAddress := false
-	awaitMove(t, c, old, "127.0.0.32", func(address string) {
+	awaitNewAddress(t, c, old, "127.0.0.32", func(address string) {
 		if hadNewAddress && address != "127.0.0.32" {
 			t.Errorf("DNS has returned %s after the new address", address)
 		}
@@ -59,9 +59,9 @@ func moveDuringUpgrade(t *testing.T, released string) {
 	})
 }
 
-// awaitMove waits until DNS and the member lists of all servers have an agent's new address. It
+// awaitNewAddress waits until DNS and the member lists of all servers have an agent's new address. It
 // passes each address that the first server's DNS returns meanwhile to observe.
-func awaitMove(t *testing.T, c *proctest.Cluster, moved *proctest.Agent, address string, observe func(address string)) {
+func awaitNewAddress(t *testing.T, c *proctest.Cluster, moved *proctest.Agent, address string, observe func(address string)) {
 	t.Helper()
 	eventually(t, c.Timeout, "the servers know the new address", func(ctx context.Context) error {
 		reply, err := lookupDNS(ctx, c.Servers[0], moved.Name+".service.consul.", dns.TypeA)
