@@ -1,9 +1,7 @@
 package config
 
 import (
-	"cmp"
 	"fmt"
-	"log/slog"
 	"maps"
 	"math"
 	"net/netip"
@@ -14,19 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/net/http/httpguts"
-
 	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/check"
 )
-
-// LevelTrace is the level of log_level "trace", below [slog.LevelDebug].
-const LevelTrace = slog.LevelDebug - 4
-
-// logLevels are the values of log_level, in lower case.
-var logLevels = []string{"trace", "debug", "info", "warn", "error"}
 
 // resolver builds a [Config] from the merged settings. It collects all errors instead of stopping
 // at the first.
@@ -352,122 +342,6 @@ func (r *resolver) leaving() {
 	}
 }
 
-func (r *resolver) dns() {
-	c := r.out
-	c.Domain = r.domain("domain")
-	c.AltDomain = r.domain("alt_domain")
-	if r.text("domain") == "." {
-		r.fail("domain", " must not be empty")
-	}
-	if first, rest, _ := strings.Cut(c.AltDomain, "."); rest != "" && (first == c.Datacenter || slices.Contains(dnsKeywords, first)) {
-		r.fail("alt_domain", " must not begin with %q, which is a reserved DNS label", first)
-	}
-	c.DNS = DNS{
-		AllowStale:                  r.boolean("dns_config.allow_stale"),
-		MaxStale:                    r.duration("dns_config.max_stale"),
-		NodeTTL:                     r.duration("dns_config.node_ttl"),
-		ServiceTTL:                  value[map[string]time.Duration](r, "dns_config.service_ttl"),
-		EnableTruncate:              r.boolean("dns_config.enable_truncate"),
-		OnlyPassing:                 r.boolean("dns_config.only_passing"),
-		UDPAnswerLimit:              r.number("dns_config.udp_answer_limit"),
-		ARecordLimit:                r.number("dns_config.a_record_limit"),
-		DisableCompression:          r.boolean("dns_config.disable_compression"),
-		EnableAdditionalNodeMetaTXT: r.boolean("dns_config.enable_additional_node_meta_txt"),
-		SOA: SOA{
-			Refresh: uint32(r.number("dns_config.soa.refresh")),
-			Retry:   uint32(r.number("dns_config.soa.retry")),
-			Expire:  uint32(r.number("dns_config.soa.expire")),
-			MinTTL:  uint32(r.number("dns_config.soa.min_ttl")),
-		},
-		OverHTTPS:              r.boolean("dns_config.over_https"),
-		ClientQueriesPerSecond: r.number("dns_config.client_queries_per_second"),
-		RecursorsAtRandom:      r.text("dns_config.recursor_strategy") == "random",
-		RecursorTimeout:        cmp.Or(r.duration("dns_config.recursor_timeout"), defaultRecursorTimeout),
-	}
-}
-
-// dnsKeywords lists the reserved DNS labels that select the type of a lookup, such as "service" in
-// web.service.consul.
-var dnsKeywords = []string{"service", "connect", "virtual", "ingress", "node", "query", "addr"}
-
-// defaultRecursorTimeout is used when dns_config.recursor_timeout is "0s".
-const defaultRecursorTimeout = 2 * time.Second
-
-// domain validates the DNS domain in a setting, and returns it in lower case with a trailing dot.
-// It returns "" if the setting is empty or invalid.
-func (r *resolver) domain(path string) string {
-	name := strings.TrimSuffix(strings.ToLower(strings.TrimSpace(r.text(path))), ".")
-	if name == "" {
-		return ""
-	}
-	if len(name) > MaxDomain {
-		r.fail(path, " is limited to %d characters, but has %d", MaxDomain, len(name))
-		return ""
-	}
-	for label := range strings.SplitSeq(name, ".") {
-		if !isLabel(label) {
-			r.fail(path, " must be a DNS name, but is %q", shorten(name))
-			return ""
-		}
-	}
-	return name + "."
-}
-
-func (r *resolver) http() {
-	c := r.out
-	c.HTTPResponseHeaders = r.pairs("http_config.response_headers")
-	for _, name := range slices.Sorted(maps.Keys(c.HTTPResponseHeaders)) {
-		if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(c.HTTPResponseHeaders[name]) {
-			r.warnAs(incident.ConfigIgnored, r.in["http_config.response_headers"].entry(name), "http_config.response_headers: %q = %q has no effect because it is not a valid HTTP header", shorten(name), shorten(c.HTTPResponseHeaders[name]))
-		}
-	}
-	c.HTTPBlockEndpoints = r.list("http_config.block_endpoints")
-	c.HTTPMaxHeaderBytes = r.number("http_config.max_header_bytes")
-	c.DisableHTTPUnprintableCharFilter = r.boolean("disable_http_unprintable_char_filter")
-	c.TranslateWANAddrs = r.boolean("translate_wan_addrs")
-	c.DefaultQueryTime = r.positive("default_query_time")
-	c.MaxQueryTime = r.positive("max_query_time")
-	c.EnableDebug = r.boolean("enable_debug")
-	c.HTTPUseCache = r.boolean("http_config.use_cache")
-	c.HTTPAllowWriteFrom = r.networks("http_config.allow_write_http_from")
-	c.DiscoveryMaxStale = r.duration("discovery_max_stale")
-	// An explicit discovery_max_stale disables the fallback, even if it is "0s": that value asks
-	// for linearizable reads.
-	if !r.isUserSet("discovery_max_stale") {
-		c.DiscoveryFallbackMaxStale = r.duration("discovery_fallback_max_stale")
-	}
-	c.DiscoveryCacheMaxAge = r.duration("discovery_cache_max_age")
-	path := cmp.Or(r.text("ui_config.content_path"), "/ui/")
-	if !strings.HasPrefix(path, "/") {
-		path = "/" + path
-	}
-	if !strings.HasSuffix(path, "/") {
-		path += "/"
-	}
-	if r.boolean("ui_config.enabled") {
-		c.UIPath = path
-	}
-}
-
-// networks parses a list of CIDR blocks (RFC 4632 §3.1), and records an error for each invalid
-// element.
-func (r *resolver) networks(path string) []netip.Prefix {
-	var out []netip.Prefix
-	for i, text := range r.list(path) {
-		network, err := netip.ParsePrefix(strings.TrimSpace(text))
-		if err != nil {
-			r.failElement(path, i, " must be CIDR blocks such as \"10.0.0.0/8\", but one is %q", shorten(text))
-			continue
-		}
-		if address := network.Addr(); address.Is4In6() {
-			r.failElement(path, i, " must not contain IPv4-mapped IPv6 networks, but one is %q", shorten(text))
-			continue
-		}
-		out = append(out, network.Masked())
-	}
-	return out
-}
-
 func (r *resolver) limits() {
 	c := r.out
 	c.KVMaxValueSize = int64(r.number("limits.kv_max_value_size"))
@@ -507,28 +381,6 @@ func (r *resolver) limits() {
 	}
 }
 
-func (r *resolver) raft() {
-	c := r.out
-	c.RaftMultiplier = r.number("performance.raft_multiplier")
-	if c.RaftMultiplier == 0 {
-		c.RaftMultiplier = defaultMultiplier
-	}
-	c.RaftSnapshotThreshold = r.number("raft_snapshot_threshold")
-	c.RaftSnapshotInterval = r.duration("raft_snapshot_interval")
-	c.RaftTrailingLogs = r.number("raft_trailing_logs")
-	c.RaftPreVoteDisabled = r.boolean("raft_prevote_disabled")
-	c.Autopilot = Autopilot{
-		CleanupDeadServers:      r.boolean("autopilot.cleanup_dead_servers"),
-		LastContactThreshold:    r.positive("autopilot.last_contact_threshold"),
-		MaxTrailingLogs:         r.number("autopilot.max_trailing_logs"),
-		MinQuorum:               r.number("autopilot.min_quorum"),
-		ServerStabilizationTime: r.duration("autopilot.server_stabilization_time"),
-	}
-	if c.RaftSnapshotInterval < MinSnapshotInterval {
-		r.fail("raft_snapshot_interval", " must be at least %v, but is %v", MinSnapshotInterval, c.RaftSnapshotInterval)
-	}
-}
-
 func (r *resolver) checks() {
 	c := r.out
 	c.CheckOutputMaxSize = r.number("check_output_max_size")
@@ -544,94 +396,6 @@ func (r *resolver) checks() {
 	c.RemoteExec = !r.boolean("disable_remote_exec")
 	if r.isUserSet("enable_local_script_checks") {
 		c.EnableLocalScripts = r.boolean("enable_local_script_checks") || c.EnableScriptChecks
-	}
-}
-
-func (r *resolver) logging() {
-	c := r.out
-	c.LogJSON = r.boolean("log_json")
-	r.logFiles()
-	r.auditFile()
-	switch strings.ToLower(r.text("log_level")) {
-	case "trace":
-		c.LogLevel = LevelTrace
-	case "debug":
-		c.LogLevel = slog.LevelDebug
-	case "info":
-		c.LogLevel = slog.LevelInfo
-	case "warn":
-		c.LogLevel = slog.LevelWarn
-	case "err", "error":
-		c.LogLevel = slog.LevelError
-	default:
-		r.fail("log_level", " %s", oneOf(logLevels, r.text("log_level")))
-	}
-}
-
-// logFileName is the name of the log file when log_file names only a directory.
-const logFileName = "consul.log"
-
-// facilities are the values of syslog_facility, in capital letters.
-var facilities = []string{
-	"KERN", "USER", "MAIL", "DAEMON", "AUTH", "SYSLOG", "LPR", "NEWS", "UUCP", "CRON", "AUTHPRIV", "FTP",
-	"LOCAL0", "LOCAL1", "LOCAL2", "LOCAL3", "LOCAL4", "LOCAL5", "LOCAL6", "LOCAL7",
-}
-
-// logFiles resolves the settings for logging to a file and to syslog.
-func (r *resolver) logFiles() {
-	c := r.out
-	c.LogRotateBytes = int64(r.number("log_rotate_bytes"))
-	c.LogRotateDuration = r.duration("log_rotate_duration")
-	c.LogRotateMaxFiles = r.number("log_rotate_max_files")
-	c.Syslog = r.boolean("enable_syslog")
-	c.SyslogFacility = strings.ToUpper(r.text("syslog_facility"))
-	if !slices.Contains(facilities, c.SyslogFacility) {
-		r.fail("syslog_facility", " %s", oneOf(facilities, r.text("syslog_facility")))
-	}
-	path := r.text("log_file")
-	if path == "" {
-		return
-	}
-	folder := os.IsPathSeparator(path[len(path)-1])
-	// Make the path absolute, because the agent's working directory may change after startup.
-	if absolute, err := filepath.Abs(path); err == nil {
-		path = absolute
-	}
-	if folder {
-		path = filepath.Join(path, logFileName)
-	}
-	c.LogFile = path
-	if info, err := os.Stat(filepath.Dir(path)); err != nil || !info.IsDir() {
-		r.fail("log_file", " requires the directory %s, which does not exist", filepath.Dir(path))
-	}
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		r.fail("log_file", ": %s is a directory: add a trailing slash to create the log file in it", path)
-	}
-}
-
-// auditFile resolves the audit log. It must run after logFiles.
-func (r *resolver) auditFile() {
-	c, path := r.out, r.text("audit_file")
-	c.AuditExcludeRoutine = r.boolean("audit_exclude_routine")
-	c.AuditReadPrefixes = r.list("audit_read_prefixes")
-	if path == "" {
-		if len(c.AuditReadPrefixes) > 0 {
-			r.noteAs(incident.ConfigIgnored, "audit_read_prefixes", " has no effect without audit_file")
-		}
-		return
-	}
-	if absolute, err := filepath.Abs(path); err == nil {
-		path = absolute
-	}
-	c.AuditFile = path
-	if info, err := os.Stat(filepath.Dir(path)); err != nil || !info.IsDir() {
-		r.fail("audit_file", " requires the directory %s, which does not exist", filepath.Dir(path))
-	}
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		r.fail("audit_file", ": %s is a directory; name a file in it", path)
-	}
-	if path == c.LogFile {
-		r.fail("audit_file", ": %s is also the log_file; use separate files", path)
 	}
 }
 
