@@ -222,3 +222,43 @@ func (h *History) find(index uint64) (int, error) {
 	}
 	return i, nil
 }
+
+// walkBack calls f for each record that led to v, newest first. It returns the index and the time
+// at which the visited part of the history begins. Records that are evicted during the walk may be
+// left out.
+func (h *History) walkBack(v *View, f func(*Record)) (begins uint64, at int64) {
+	begins, at = v.Index, v.At
+	chunk := make([]Record, historyChunk)
+	for {
+		n, first := h.copyUpTo(v.epoch, begins, chunk)
+		for i := range chunk[:n] {
+			r := &chunk[i]
+			if first && i == n-1 {
+				return r.View.Index, r.View.At
+			}
+			f(r)
+			begins, at = r.View.Index-1, r.View.At
+		}
+		if n == 0 {
+			return begins, at
+		}
+	}
+}
+
+// copyUpTo fills into with the newest records whose index does not exceed index, newest first. It
+// returns the number of records, and reports whether they include the oldest record of the history.
+// It copies nothing if the history belongs to another epoch.
+func (h *History) copyUpTo(epoch, index uint64, into []Record) (n int, first bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.records[0].View.epoch != epoch {
+		return 0, false
+	}
+	i := sort.Search(len(h.records), func(i int) bool { return h.records[i].View.Index > index })
+	for n < len(into) && i > 0 {
+		i--
+		into[n] = h.records[i]
+		n++
+	}
+	return n, n > 0 && i == 0
+}

@@ -1,14 +1,9 @@
 package state
 
 import (
-	"fmt"
-	"maps"
 	"slices"
-	"sort"
-	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/bridge"
@@ -443,126 +438,4 @@ func (t *tracer) noteFields(i int, at Step, kind string, old, now *catalog.Servi
 		c.Fields = diffFields(old, now)
 	}
 	t.note(i, c)
-}
-
-// diffFields returns the fields in which two versions of an instance differ.
-func diffFields(old, now *catalog.Service) []FieldChange {
-	f := appendField(nil, "Service", old.Name, now.Name)
-	f = appendField(f, "Address", old.Address, now.Address)
-	f = appendField(f, "Port", number(old.Port), number(now.Port))
-	f = appendField(f, "Ports", old.Ports.String(), now.Ports.String())
-	f = appendField(f, "SocketPath", old.SocketPath, now.SocketPath)
-	f = appendField(f, "Tags", strings.Join(old.Tags, ", "), strings.Join(now.Tags, ", "))
-	f = appendField(f, "Weights", weights(old.Weights), weights(now.Weights))
-	f = appendField(f, "Meta", pairs(old.Meta), pairs(now.Meta))
-	f = appendField(f, "TaggedAddresses", addresses(old.TaggedAddresses), addresses(now.TaggedAddresses))
-	f = appendField(f, "EnableTagOverride", formatBool(old.EnableTagOverride), formatBool(now.EnableTagOverride))
-	f = appendField(f, "Kind", old.Kind, now.Kind)
-	f = appendField(f, "Locality", locality(old.Locality), locality(now.Locality))
-	f = appendField(f, "Proxy", string(old.Proxy), string(now.Proxy))
-	return appendField(f, "Connect.Native", formatBool(old.Native), formatBool(now.Native))
-}
-
-func appendField(f []FieldChange, name, old, now string) []FieldChange {
-	if old == now {
-		return f
-	}
-	return append(f, FieldChange{Field: name, Before: truncateText(old), After: truncateText(now)})
-}
-
-// truncateText shortens s to at most [MaxWhyText] bytes without splitting a UTF-8 character, and
-// appends "..." if it removed anything.
-func truncateText(s string) string {
-	if len(s) <= MaxWhyText {
-		return s
-	}
-	end := MaxWhyText
-	for end > 0 && !utf8.RuneStart(s[end]) {
-		end--
-	}
-	return s[:end] + "..."
-}
-
-func number(n int) string {
-	if n == 0 {
-		return ""
-	}
-	return strconv.Itoa(n)
-}
-
-func formatBool(b bool) string {
-	if b {
-		return "true"
-	}
-	return ""
-}
-
-func weights(w catalog.Weights) string {
-	if w == (catalog.Weights{}) {
-		return ""
-	}
-	return fmt.Sprintf("passing %d, warning %d", w.Passing, w.Warning)
-}
-
-func pairs(m map[string]string) string {
-	var out []string
-	for _, key := range slices.Sorted(maps.Keys(m)) {
-		out = append(out, key+"="+m[key])
-	}
-	return strings.Join(out, ", ")
-}
-
-func addresses(m map[string]catalog.ServiceAddress) string {
-	var out []string
-	for _, key := range slices.Sorted(maps.Keys(m)) {
-		out = append(out, fmt.Sprintf("%s=%s:%d", key, m[key].Address, m[key].Port))
-	}
-	return strings.Join(out, ", ")
-}
-
-func locality(l *catalog.Locality) string {
-	if l == nil {
-		return ""
-	}
-	return strings.Trim(l.Region+"/"+l.Zone, "/")
-}
-
-// walkBack calls f for each record that led to v, newest first. It returns the index and the time
-// at which the visited part of the history begins. Records that are evicted during the walk may be
-// left out.
-func (h *History) walkBack(v *View, f func(*Record)) (begins uint64, at int64) {
-	begins, at = v.Index, v.At
-	chunk := make([]Record, historyChunk)
-	for {
-		n, first := h.copyUpTo(v.epoch, begins, chunk)
-		for i := range chunk[:n] {
-			r := &chunk[i]
-			if first && i == n-1 {
-				return r.View.Index, r.View.At
-			}
-			f(r)
-			begins, at = r.View.Index-1, r.View.At
-		}
-		if n == 0 {
-			return begins, at
-		}
-	}
-}
-
-// copyUpTo fills into with the newest records whose index does not exceed index, newest first. It
-// returns the number of records, and reports whether they include the oldest record of the history.
-// It copies nothing if the history belongs to another epoch.
-func (h *History) copyUpTo(epoch, index uint64, into []Record) (n int, first bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.records[0].View.epoch != epoch {
-		return 0, false
-	}
-	i := sort.Search(len(h.records), func(i int) bool { return h.records[i].View.Index > index })
-	for n < len(into) && i > 0 {
-		i--
-		into[n] = h.records[i]
-		n++
-	}
-	return n, n > 0 && i == 0
 }
