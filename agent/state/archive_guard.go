@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime/debug"
 
+	"github.com/muster-sd/muster/agent/state/internal/canonical"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -22,7 +23,7 @@ type loadGuard struct {
 // each row before the row is decoded.
 func (g *loadGuard) check(row []byte) error {
 	if len(row) > maxRowValues {
-		if n := countValues(row); n > maxRowValues {
+		if n := canonical.CountValues(row); n > maxRowValues {
 			return fmt.Errorf("damaged snapshot: a row has %d values; the limit is %d", n, maxRowValues)
 		}
 	}
@@ -43,30 +44,4 @@ func (g *loadGuard) check(row []byte) error {
 			g.read, max(left, 0), need)}
 	}
 	return nil
-}
-
-// countValues counts the msgpack values in b without decoding them.
-func countValues(b []byte) int {
-	c := canonical{b: b, reading: true}
-	n := 0
-	for ; c.at < len(b); n++ {
-		switch head := c.take(1)[0]; {
-		case head&0xe0 == 0xa0: // fixstr
-			c.take(int(head & 0x1f))
-		case head < 0xc4 || head > 0xdf: // no payload
-		case head <= 0xc6: // bin
-			c.take(int(c.readBigEndian(1 << (head - 0xc4))))
-		case head <= 0xc9: // ext
-			c.take(int(c.readBigEndian(1<<(head-0xc7))) + 1)
-		case head <= 0xd3: // float, uint, int
-			c.take(1 << (head & 3))
-		case head <= 0xd8: // fixext
-			c.take(1<<(head-0xd4) + 1)
-		case head <= 0xdb: // str
-			c.take(int(c.readBigEndian(1 << (head - 0xd9))))
-		default: // length of an array or map
-			c.take(2 << (head & 1))
-		}
-	}
-	return n
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/state/internal/canonical"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -63,11 +64,11 @@ func FuzzCountValues(f *testing.F) {
 	f.Add([]byte("\xc9\xff\xff"), int64(-200))
 	f.Add(make([]byte, 300), int64(1)<<40)
 	f.Fuzz(func(t *testing.T, b []byte, n int64) {
-		if got := countValues(b); got > len(b) {
+		if got := canonical.CountValues(b); got > len(b) {
 			t.Errorf("%d values in %d bytes", got, len(b))
 		}
 		values := []any{b, string(b), n, uint64(n), float64(n), float32(n), time.Unix(n>>8, 0), make([]bool, len(b))}
-		if got, want := countValues(library(t, values)), 1+len(values)+len(b); got != want {
+		if got, want := canonical.CountValues(library(t, values)), 1+len(values)+len(b); got != want {
 			t.Errorf("counted %d values, want %d", got, want)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/state/internal/canonical"
 	"github.com/muster-sd/muster/kv/etcd"
 )
 
@@ -19,13 +20,13 @@ func TestEtcdEncodingKeepsEveryField(t *testing.T) {
 	meta.Import = nil // left to the library
 	write.Op, result.Versions, result.Results = etcd.Op{Put: write.Op.Put}, nil, nil
 	for _, v := range all {
-		var c canonical
-		b, ok := c.write(nil, v)
+		var c canonical.Codec
+		b, ok := c.Write(nil, v)
 		if want := library(t, v); v != result && !bytes.Equal(b, want) {
 			t.Errorf("%T is encoded as %q, want %q", v, b, want)
 		}
 		got := reflect.New(reflect.TypeOf(v).Elem()).Interface()
-		if !ok || !c.read(b, got) || !reflect.DeepEqual(got, v) {
+		if !ok || !c.Read(b, got) || !reflect.DeepEqual(got, v) {
 			t.Errorf("decoded %+v, want %+v", got, v)
 		}
 	}

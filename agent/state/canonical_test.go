@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 
+	"github.com/muster-sd/muster/agent/state/internal/canonical"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
@@ -84,10 +85,10 @@ func randomize(r *rand.Rand, v reflect.Value) {
 // TestByHandIsWhatTheLibraryDoes compares the hand-written encoding with the msgpack library on
 // random values, and reuses one encoder and decoder for all of them.
 //
-// If this test fails after you have added a field, add the field to canonical.go too. If the field
-// has omitempty, [canonical.any] must instead return false for values in which it is set.
+// If this test fails after you have added a field, add the field to package canonical too. Write a
+// field with omitempty only if it is set, as that package does for the named ports of an instance.
 func TestByHandIsWhatTheLibraryDoes(t *testing.T) {
-	var c canonical
+	var c canonical.Codec
 	for _, v := range byHand() {
 		typ := reflect.TypeOf(v).Elem()
 		again := reflect.New(typ).Interface()
@@ -101,10 +102,10 @@ func TestByHandIsWhatTheLibraryDoes(t *testing.T) {
 					}
 				}
 				want := library(t, v)
-				if got, ok := c.write([]byte{7}, v); !ok || !bytes.Equal(got[1:], want) {
+				if got, ok := c.Write([]byte{7}, v); !ok || !bytes.Equal(got[1:], want) {
 					t.Fatalf("%+v is written as\n%q, by the library as\n%q", v, got[1:], want)
 				}
-				if ok := c.read(want, again); !ok || !reflect.DeepEqual(again, v) {
+				if ok := c.Read(want, again); !ok || !reflect.DeepEqual(again, v) {
 					t.Fatalf("%q\nis read as %+v (%v), want %+v", want, again, ok, v)
 				}
 			}
@@ -120,8 +121,8 @@ func TestWritersShareRows(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 2 {
 			wg.Go(func() {
-				var c canonical
-				if got, ok := c.write(nil, v); !ok || !bytes.Equal(got, want) {
+				var c canonical.Codec
+				if got, ok := c.Write(nil, v); !ok || !bytes.Equal(got, want) {
 					t.Errorf("%T is written as %q, by the library as %q", v, got, want)
 				}
 			})
@@ -148,7 +149,7 @@ func TestLockedEntriesAreWrittenByTheLibrary(t *testing.T) {
 // TestByHandLeavesDamageToTheLibrary corrupts and truncates encoded values. Whenever the
 // hand-written decoder still accepts the input, its result must equal the library's.
 func TestByHandLeavesDamageToTheLibrary(t *testing.T) {
-	var c canonical
+	var c canonical.Codec
 	r := rand.New(rand.NewPCG(3, 4))
 	left := 0
 	for _, v := range byHand() {
@@ -161,7 +162,7 @@ func TestByHandLeavesDamageToTheLibrary(t *testing.T) {
 				b[r.IntN(len(b))] ^= 1 << r.IntN(8)
 			}
 			got, want := reflect.New(reflect.TypeOf(v).Elem()).Interface(), reflect.New(reflect.TypeOf(v).Elem()).Interface()
-			if !c.read(b, got) {
+			if !c.Read(b, got) {
 				left++
 				if !reflect.ValueOf(got).Elem().IsZero() {
 					t.Fatalf("of %q something stayed: %+v", b, got)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 
+	"github.com/muster-sd/muster/agent/state/internal/canonical"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
@@ -15,10 +16,10 @@ func TestZnodeEncodingKeepsEveryField(t *testing.T) {
 	fill(t, written)
 	nullAndEmpty := &znode.Write{Batches: []znode.Batch{{Requests: []znode.Request{{{Version: -1}, {Data: []byte{}}}}}}}
 	for _, want := range []any{write, written, nullAndEmpty, &znode.Written{Outcomes: []znode.Outcome{{Code: znode.NoNode}}}} {
-		var c canonical
-		b, _ := c.write(nil, want)
+		var c canonical.Codec
+		b, _ := c.Write(nil, want)
 		typ := reflect.TypeOf(want).Elem()
-		if got := reflect.New(typ).Interface(); !c.read(b, got) || !reflect.DeepEqual(got, want) {
+		if got := reflect.New(typ).Interface(); !c.Read(b, got) || !reflect.DeepEqual(got, want) {
 			t.Errorf("read %+v, want %+v", got, want)
 		}
 		got := reflect.New(typ).Interface()

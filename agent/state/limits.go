@@ -37,14 +37,6 @@ const (
 	// maxKeptBuffer is the largest buffer, in bytes, that an encoder or decoder may retain when it
 	// returns to its pool. It is enough for the response for a service with a thousand instances.
 	maxKeptBuffer = 1 << 20
-	// internBits is the base-2 logarithm of the number of slots in an [internTable]. maxInternBytes
-	// is the size of the largest value that such a table caches, which is enough for names,
-	// addresses and tags.
-	internBits     = 10
-	maxInternBytes = 128
-	// maxKeptChecks is the most checks that a registration may have for the hand-written decoder to
-	// handle it. The decoder keeps their memory, about 50 KB, for the next registration.
-	maxKeptChecks = 64
 	// maxHashes is the number of state hashes that a server retains, at 24 bytes each. They reach
 	// much further back than the history, so that a [CheckHash] from several minutes ago can still
 	// be compared.
@@ -90,9 +82,6 @@ const (
 	// maxArchiveTail is the maximum number of bytes that may follow the last file in a snapshot
 	// file's tar archive. Most tar programs pad an archive to a multiple of 10 KiB.
 	maxArchiveTail = 64 << 10
-	// maxFirstRows limits how many health entries the decoder allocates in advance, so that a
-	// corrupt length cannot cause a large allocation.
-	maxFirstRows = 1024
 	// MaxWhyChanges is the maximum number of changes that a [Why] query returns for one instance.
 	// It covers a few hours of changes in a list that is short enough to read.
 	MaxWhyChanges = 20

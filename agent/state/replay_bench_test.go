@@ -94,7 +94,7 @@ func fullRegistration(i, n int) *health.Register {
 	}
 }
 
-// BenchmarkRowCodec compares canonical.go with the msgpack library on the work that
+// BenchmarkRowCodec compares package canonical with the msgpack library on the work that
 // loading a snapshot does for an instance and its check: decode, then encode to hash.
 func BenchmarkRowCodec(b *testing.B) {
 	r, rows, d := fullRegistration(1, 100), newRowEncoder(), newDecoder()

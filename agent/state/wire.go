@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 
+	"github.com/muster-sd/muster/agent/state/internal/canonical"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -69,7 +70,7 @@ var handle = newHandle()
 // rowEncoder encodes rows. It is not safe for concurrent use.
 type rowEncoder struct {
 	enc       *codec.Encoder
-	byHand    canonical
+	byHand    canonical.Codec
 	body, row []byte
 	// journaled holds the method value e.inPlace. Transactions use it as [mvcc.Journal.Encode], to
 	// encode each changed row.
@@ -91,7 +92,7 @@ func (e *rowEncoder) inPlace(_ []byte, row any) []byte {
 
 // append appends the canonical encoding of a row to dst. The first byte is the row's kind.
 func (e *rowEncoder) append(dst []byte, row any) []byte {
-	dst, done := e.byHand.write(append(dst, rowSpecOf(row).kind), row)
+	dst, done := e.byHand.Write(append(dst, rowSpecOf(row).kind), row)
 	if done {
 		return dst
 	}
@@ -106,7 +107,7 @@ func (e *rowEncoder) append(dst []byte, row any) []byte {
 // decoder decodes log entries and rows. It is not safe for concurrent use.
 type decoder struct {
 	dec    *codec.Decoder
-	byHand canonical
+	byHand canonical.Codec
 	// registration, if not nil, is reused for every decoded registration.
 	registration *health.Register
 }
@@ -142,7 +143,7 @@ func (d *decoder) decode(b []byte, v any) (err error) {
 			err = fmt.Errorf("damaged body: %v", p)
 		}
 	}()
-	if d.byHand.read(b, v) {
+	if d.byHand.Read(b, v) {
 		return nil
 	}
 	d.dec.ResetBytes(b)
@@ -152,14 +153,14 @@ func (d *decoder) decode(b []byte, v any) (err error) {
 // encoder encodes commands, queries and responses. It is not safe for concurrent use.
 type encoder struct {
 	enc    *codec.Encoder
-	byHand canonical
+	byHand canonical.Codec
 	body   []byte
 }
 
 // encode replaces e.body with the msgpack encoding of v.
 func (e *encoder) encode(v any) error {
 	var done bool
-	e.body, done = e.byHand.write(e.body[:0], v)
+	e.body, done = e.byHand.Write(e.body[:0], v)
 	if done {
 		return nil
 	}
@@ -266,7 +267,7 @@ func Decode(b []byte) (Envelope, any, error) {
 	d := decoders.Get().(*decoder)
 	// Discard the decoder's cached lists and maps. The caller may modify the command, so it must
 	// not share them with a command that was decoded earlier.
-	d.byHand = canonical{texts: d.byHand.texts}
+	d.byHand.Unshare()
 	e, cmd, err := d.entry(b)
 	if err == nil && len(b) <= maxKeptBuffer {
 		decoders.Put(d)

@@ -37,7 +37,7 @@ func newResponse[R any](kind byte, decode func([]byte) (R, error)) *responseSpec
 
 func (r *responseSpec) encode(value any) ([]byte, error) {
 	if entries, ok := value.([]health.Entry); ok {
-		value = &entries // selects the compact encoding in entries.go
+		value = &entries // selects the compact encoding of package canonical
 	}
 	return encodeBody([]byte{r.kind, formatPlain}, value)
 }
@@ -58,9 +58,12 @@ func (r *responseSpec) decode(b []byte) (any, error) {
 	return value, nil
 }
 
-// decodeRow decodes a row that may be nil, using canonical.go where possible.
+// msgpackNil is the encoding of nil.
+const msgpackNil = 0xc0
+
+// decodeRow decodes a row that may be nil, using package canonical where possible.
 func decodeRow[T any](body []byte) (*T, error) {
-	if len(body) == 1 && body[0] == packNil {
+	if len(body) == 1 && body[0] == msgpackNil {
 		return nil, nil
 	}
 	row := new(T)

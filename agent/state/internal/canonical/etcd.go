@@ -1,4 +1,4 @@
-package state
+package canonical
 
 import "github.com/muster-sd/muster/kv/etcd"
 
@@ -8,7 +8,7 @@ import "github.com/muster-sd/muster/kv/etcd"
 //
 // This code cannot be removed, although it does not measurably speed up puts. The library would not
 // omit the zero fields, and the state hashes of released versions depend on these exact bytes.
-func (c *canonical) etcdValue(v any) bool {
+func (c *Codec) etcdValue(v any) bool {
 	c.sparse = true
 	defer func() { c.sparse = false }()
 	switch v := v.(type) {
@@ -16,22 +16,22 @@ func (c *canonical) etcdValue(v any) bool {
 		if v.Op != (etcd.Op{Put: v.Op.Put}) {
 			return false
 		}
-		sparseStruct(c, v, (*canonical).etcdWrite)
+		sparseStruct(c, v, (*Codec).etcdWrite)
 	case *etcd.Result:
 		if v == nil || v.Versions != nil || v.Results != nil {
 			return false
 		}
-		sparseStruct(c, v, (*canonical).etcdResult)
+		sparseStruct(c, v, (*Codec).etcdResult)
 	case *etcd.Version:
 		if v == nil {
 			return false
 		}
-		sparseStruct(c, v, (*canonical).etcdVersion)
+		sparseStruct(c, v, (*Codec).etcdVersion)
 	case *etcd.Meta:
 		if v.Import != nil {
 			return false
 		}
-		sparseStruct(c, v, (*canonical).etcdMeta)
+		sparseStruct(c, v, (*Codec).etcdMeta)
 	default:
 		return false
 	}
@@ -40,7 +40,7 @@ func (c *canonical) etcdValue(v any) bool {
 
 // sparseStruct encodes or decodes a struct without its zero fields, by calling fields. If decoding
 // fails, *v is reset to zero.
-func sparseStruct[T any](c *canonical, v *T, fields func(*canonical, *T)) {
+func sparseStruct[T any](c *Codec, v *T, fields func(*Codec, *T)) {
 	o := c.beginSmall()
 	fields(c, v)
 	if c.endSmall(o); c.reading && c.failed {
@@ -49,23 +49,23 @@ func sparseStruct[T any](c *canonical, v *T, fields func(*canonical, *T)) {
 	}
 }
 
-func (c *canonical) etcdWrite(w *etcd.Write) {
+func (c *Codec) etcdWrite(w *etcd.Write) {
 	if c.key("Op", false) {
-		sparseStruct(c, &w.Op, (*canonical).etcdOp)
+		sparseStruct(c, &w.Op, (*Codec).etcdOp)
 	}
 	integer(c, "Quota", &w.Quota)
 }
 
-func (c *canonical) etcdOp(o *etcd.Op) {
+func (c *Codec) etcdOp(o *etcd.Op) {
 	if c.key("Put", o.Put == nil) {
 		if c.reading {
 			o.Put = new(etcd.Put)
 		}
-		sparseStruct(c, o.Put, (*canonical).etcdPut)
+		sparseStruct(c, o.Put, (*Codec).etcdPut)
 	}
 }
 
-func (c *canonical) etcdPut(p *etcd.Put) {
+func (c *Codec) etcdPut(p *etcd.Put) {
 	c.flag("KeepLease", &p.KeepLease)
 	c.flag("KeepValue", &p.KeepValue)
 	c.text("Key", &p.Key)
@@ -74,14 +74,14 @@ func (c *canonical) etcdPut(p *etcd.Put) {
 	c.bytes("Value", &p.Value)
 }
 
-func (c *canonical) etcdResult(r *etcd.Result) {
+func (c *Codec) etcdResult(r *etcd.Result) {
 	integer(c, "Count", &r.Count)
 	c.flag("More", &r.More)
 	integer(c, "Revision", &r.Revision)
 	c.flag("Succeeded", &r.Succeeded)
 }
 
-func (c *canonical) etcdVersion(v *etcd.Version) {
+func (c *Codec) etcdVersion(v *etcd.Version) {
 	integer(c, "At", &v.At)
 	integer(c, "Create", &v.CreateRevision)
 	c.number("Index", &v.Index)
@@ -96,8 +96,8 @@ func (c *canonical) etcdVersion(v *etcd.Version) {
 	integer(c, "Version", &v.Version)
 }
 
-func (c *canonical) etcdMeta(m *etcd.Meta) {
-	listField(c, "Alarms", &m.Alarms, (*canonical).etcdAlarm)
+func (c *Codec) etcdMeta(m *etcd.Meta) {
+	listField(c, "Alarms", &m.Alarms, (*Codec).etcdAlarm)
 	c.number("CompactIndex", &m.CompactIndex)
 	c.text("Cursor", &m.Cursor)
 	integer(c, "Floor", &m.Floor)
@@ -109,7 +109,7 @@ func (c *canonical) etcdMeta(m *etcd.Meta) {
 	integer(c, "Trimming", &m.Trimming)
 }
 
-func (c *canonical) etcdAlarm(a *etcd.Alarm) {
+func (c *Codec) etcdAlarm(a *etcd.Alarm) {
 	defer c.endSmall(c.beginSmall())
 	c.number("Member", &a.Member)
 	integer(c, "Type", &a.Type)

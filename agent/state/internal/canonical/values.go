@@ -1,4 +1,4 @@
-package state
+package canonical
 
 import (
 	"encoding/binary"
@@ -17,7 +17,7 @@ const (
 
 // mapOf encodes or decodes a struct field that is a map with string keys. It calls value for each
 // of the map's values.
-func mapOf[V any](c *canonical, name string, m *map[string]V, value func(*V)) {
+func mapOf[V any](c *Codec, name string, m *map[string]V, value func(*V)) {
 	if !c.key(name, *m == nil) {
 		return
 	}
@@ -57,7 +57,7 @@ func sortedNames[V any](names []string, m map[string]V) []string {
 // key encodes or decodes the name of a field, which must be shorter than 32 bytes. It reports
 // whether the field's value follows. The result is false for a zero field of a sparse struct, which
 // is omitted entirely.
-func (c *canonical) key(name string, zero bool) bool {
+func (c *Codec) key(name string, zero bool) bool {
 	if !c.reading {
 		if c.sparse {
 			if zero {
@@ -82,18 +82,18 @@ func (c *canonical) key(name string, zero bool) bool {
 
 // fail marks the input as unsupported, and skips the rest of it, so that all further reads fail
 // too.
-func (c *canonical) fail() {
+func (c *Codec) fail() {
 	c.failed = true
 	c.at = len(c.b)
 }
 
-// structState is the state that [canonical.end] needs to finish a struct: the field count of the
+// structState is the state that [Codec.end] needs to finish a struct: the field count of the
 // enclosing struct, and the offset of this struct's header in the output.
 type structState struct{ count, head int }
 
 // fields starts encoding or decoding a struct. n is its number of fields, and is ignored for a
-// sparse struct. Pass the result to [canonical.end].
-func (c *canonical) fields(n int) structState {
+// sparse struct. Pass the result to [Codec.end].
+func (c *Codec) fields(n int) structState {
 	o := structState{c.count, len(c.b)}
 	switch {
 	case !c.sparse:
@@ -109,8 +109,8 @@ func (c *canonical) fields(n int) structState {
 	return o
 }
 
-// end finishes a struct that [canonical.fields] started, and resumes the enclosing struct.
-func (c *canonical) end(o structState) {
+// end finishes a struct that [Codec.fields] started, and resumes the enclosing struct.
+func (c *Codec) end(o structState) {
 	switch {
 	case !c.sparse:
 	case !c.reading:
@@ -124,7 +124,7 @@ func (c *canonical) end(o structState) {
 // present handles a value that may be nil, and reports whether a non-nil value follows. When
 // encoding, it writes a msgpack nil if the parameter "there" is false. When decoding, it consumes a
 // nil if one comes next.
-func (c *canonical) present(there bool) bool {
+func (c *Codec) present(there bool) bool {
 	switch {
 	case c.reading:
 		if c.at < len(c.b) && c.b[c.at] == packNil {
@@ -140,23 +140,23 @@ func (c *canonical) present(there bool) bool {
 
 // pairs encodes or decodes the header of a map with n entries. It returns the number of entries,
 // and false if the map is nil.
-func (c *canonical) pairs(n int, there bool) (int, bool) { return c.length(n, there, 0x80, 0xde) }
+func (c *Codec) pairs(n int, there bool) (int, bool) { return c.length(n, there, 0x80, 0xde) }
 
 // nextMapHas reports whether the input continues with a map of n entries, without consuming it. n
 // must be from 16 to 65535.
-func (c *canonical) nextMapHas(n int) bool {
+func (c *Codec) nextMapHas(n int) bool {
 	rest := c.b[c.at:]
 	return len(rest) >= 3 && rest[0] == 0xde && int(binary.BigEndian.Uint16(rest[1:])) == n
 }
 
 // list encodes or decodes the header of a list with n elements. It returns the number of elements,
 // and false if the list is nil.
-func (c *canonical) list(n int, there bool) (int, bool) { return c.length(n, there, 0x90, 0xdc) }
+func (c *Codec) list(n int, there bool) (int, bool) { return c.length(n, there, 0x90, 0xdc) }
 
 // length encodes or decodes the header of a list or map. The parameters short and long are msgpack
 // type bytes. A length below 16 is stored in the low bits of short. A 16-bit length follows the
 // byte long, and a 32-bit length follows the byte long+1.
-func (c *canonical) length(n int, there bool, short, long byte) (int, bool) {
+func (c *Codec) length(n int, there bool, short, long byte) (int, bool) {
 	if !c.present(there) {
 		return 0, false
 	}
@@ -194,7 +194,7 @@ func (c *canonical) length(n int, there bool, short, long byte) (int, bool) {
 
 // take consumes and returns the next n bytes of the input. If fewer remain, it fails the decoding
 // and returns nil.
-func (c *canonical) take(n int) []byte {
+func (c *Codec) take(n int) []byte {
 	if n < 0 || n > len(c.b)-c.at {
 		c.fail()
 		return nil
@@ -204,14 +204,14 @@ func (c *canonical) take(n int) []byte {
 }
 
 // readBigEndian reads an unsigned big-endian integer of n bytes.
-func (c *canonical) readBigEndian(n int) (v uint64) {
+func (c *Codec) readBigEndian(n int) (v uint64) {
 	for _, b := range c.take(n) {
 		v = v<<8 | uint64(b)
 	}
 	return v
 }
 
-func (c *canonical) number(name string, v *uint64) {
+func (c *Codec) number(name string, v *uint64) {
 	if !c.key(name, *v == 0) {
 		return
 	}
@@ -222,7 +222,7 @@ func (c *canonical) number(name string, v *uint64) {
 	}
 }
 
-func (c *canonical) readUnsigned() uint64 {
+func (c *Codec) readUnsigned() uint64 {
 	switch head := c.take(1); {
 	case head == nil:
 	case head[0] < 0x80:
@@ -235,7 +235,7 @@ func (c *canonical) readUnsigned() uint64 {
 	return 0
 }
 
-func (c *canonical) unsigned(v uint64) {
+func (c *Codec) unsigned(v uint64) {
 	switch {
 	case v <= math.MaxInt8:
 		c.b = append(c.b, byte(v))
@@ -251,7 +251,7 @@ func (c *canonical) unsigned(v uint64) {
 }
 
 // integer encodes or decodes a struct field that is a signed integer.
-func integer[T ~int | ~int32 | ~int64](c *canonical, name string, v *T) {
+func integer[T ~int | ~int32 | ~int64](c *Codec, name string, v *T) {
 	if !c.key(name, *v == 0) {
 		return
 	}
@@ -277,7 +277,7 @@ func integer[T ~int | ~int32 | ~int64](c *canonical, name string, v *T) {
 	}
 }
 
-func (c *canonical) signed(v int64) {
+func (c *Codec) signed(v int64) {
 	switch {
 	case v >= -32 && v <= math.MaxInt8:
 		c.b = append(c.b, byte(v))
@@ -292,7 +292,7 @@ func (c *canonical) signed(v int64) {
 	}
 }
 
-func (c *canonical) flag(name string, v *bool) {
+func (c *Codec) flag(name string, v *bool) {
 	if !c.key(name, !*v) {
 		return
 	}
@@ -312,7 +312,7 @@ func (c *canonical) flag(name string, v *bool) {
 	*v = head[0] == packTrue
 }
 
-func (c *canonical) bytes(name string, v *[]byte) {
+func (c *Codec) bytes(name string, v *[]byte) {
 	if !c.key(name, *v == nil) {
 		return
 	}
@@ -338,7 +338,7 @@ func (c *canonical) bytes(name string, v *[]byte) {
 
 // lengthOfText returns c.b with the header of a string or byte slice of length n appended. The type
 // byte is long, long+1 or long+2, for a length of 8, 16 or 32 bits.
-func (c *canonical) lengthOfText(n int, long byte) []byte {
+func (c *Codec) lengthOfText(n int, long byte) []byte {
 	switch {
 	case n <= math.MaxUint8:
 		return append(c.b, long, byte(n))
@@ -348,13 +348,13 @@ func (c *canonical) lengthOfText(n int, long byte) []byte {
 	return binary.BigEndian.AppendUint32(append(c.b, long+2), uint32(n))
 }
 
-func (c *canonical) text(name string, v *string) {
+func (c *Codec) text(name string, v *string) {
 	if c.key(name, *v == "") {
 		c.rawText(v)
 	}
 }
 
-func (c *canonical) rawText(v *string) {
+func (c *Codec) rawText(v *string) {
 	if c.reading {
 		*v = ""
 		if raw := c.rawBytes(); len(raw) > 0 {
@@ -371,7 +371,7 @@ func (c *canonical) rawText(v *string) {
 }
 
 // rawBytes decodes a string, and returns its bytes without copying them.
-func (c *canonical) rawBytes() []byte {
+func (c *Codec) rawBytes() []byte {
 	head := c.take(1)
 	switch {
 	case head == nil:
@@ -385,13 +385,13 @@ func (c *canonical) rawBytes() []byte {
 	return nil
 }
 
-func (c *canonical) textList(name string, v *[]string) {
+func (c *Codec) textList(name string, v *[]string) {
 	if c.key(name, *v == nil) {
 		c.rawTextList(v)
 	}
 }
 
-func (c *canonical) rawTextList(v *[]string) {
+func (c *Codec) rawTextList(v *[]string) {
 	start := c.at
 	n, there := c.list(len(*v), *v != nil)
 	if !c.reading {
@@ -417,13 +417,13 @@ func (c *canonical) rawTextList(v *[]string) {
 }
 
 // skipStrings advances the input past n strings.
-func (c *canonical) skipStrings(n int) {
+func (c *Codec) skipStrings(n int) {
 	for ; n > 0 && !c.failed; n-- {
 		c.rawBytes()
 	}
 }
 
-func (c *canonical) textMap(name string, v *map[string]string) {
+func (c *Codec) textMap(name string, v *map[string]string) {
 	if !c.key(name, *v == nil) {
 		return
 	}

@@ -1,4 +1,4 @@
-package state
+package canonical
 
 import "github.com/muster-sd/muster/kv/znode"
 
@@ -7,13 +7,13 @@ import "github.com/muster-sd/muster/kv/znode"
 
 // beginSmall starts a sparse struct (one that omits zero fields) with fewer than 16 fields, whose
 // header takes one byte. Pass the result to endSmall.
-func (c *canonical) beginSmall() structState {
+func (c *Codec) beginSmall() structState {
 	o := structState{c.count, len(c.b)}
 	c.count, _ = c.pairs(0, true)
 	return o
 }
 
-func (c *canonical) endSmall(o structState) {
+func (c *Codec) endSmall(o structState) {
 	if !c.reading {
 		c.b[o.head] |= byte(c.count)
 	} else if c.count != 0 {
@@ -23,7 +23,7 @@ func (c *canonical) endSmall(o structState) {
 }
 
 // listOf encodes or decodes a list, and calls element for each of its elements.
-func listOf[L ~[]T, T any](c *canonical, list *L, element func(*canonical, *T)) {
+func listOf[L ~[]T, T any](c *Codec, list *L, element func(*Codec, *T)) {
 	n, there := c.list(len(*list), *list != nil)
 	if c.reading && there {
 		*list = make(L, 0, min(n, 256)) // n comes from the input, and may be huge
@@ -38,27 +38,27 @@ func listOf[L ~[]T, T any](c *canonical, list *L, element func(*canonical, *T)) 
 }
 
 // listField is listOf for a field of a struct.
-func listField[L ~[]T, T any](c *canonical, name string, list *L, element func(*canonical, *T)) {
+func listField[L ~[]T, T any](c *Codec, name string, list *L, element func(*Codec, *T)) {
 	if c.key(name, *list == nil) {
 		listOf(c, list, element)
 	}
 }
 
-func (c *canonical) znodeWrite(w *znode.Write) {
+func (c *Codec) znodeWrite(w *znode.Write) {
 	defer c.endSmall(c.beginSmall())
-	listField(c, "Batches", &w.Batches, (*canonical).znodeBatch)
+	listField(c, "Batches", &w.Batches, (*Codec).znodeBatch)
 	integer(c, "Quota", &w.Quota)
 }
 
-func (c *canonical) znodeBatch(b *znode.Batch) {
+func (c *Codec) znodeBatch(b *znode.Batch) {
 	defer c.endSmall(c.beginSmall())
 	if c.key("Caller", false) {
 		caller := c.beginSmall()
-		listField(c, "Identities", &b.Caller.Identities, (*canonical).znodeIdentity)
+		listField(c, "Identities", &b.Caller.Identities, (*Codec).znodeIdentity)
 		c.flag("Management", &b.Caller.Management)
 		c.endSmall(caller)
 	}
-	listField(c, "Requests", &b.Requests, func(c *canonical, r *znode.Request) { listOf(c, r, (*canonical).znodeOp) })
+	listField(c, "Requests", &b.Requests, func(c *Codec, r *znode.Request) { listOf(c, r, (*Codec).znodeOp) })
 	if c.key("Session", false) {
 		session := c.beginSmall()
 		integer(c, "Epoch", &b.Session.Epoch)
@@ -67,13 +67,13 @@ func (c *canonical) znodeBatch(b *znode.Batch) {
 	}
 }
 
-func (c *canonical) znodeIdentity(id *znode.Identity) {
+func (c *Codec) znodeIdentity(id *znode.Identity) {
 	defer c.endSmall(c.beginSmall())
 	c.text("ID", &id.ID)
 	c.text("Scheme", &id.Scheme)
 }
 
-func (c *canonical) znodeGrant(g *znode.Grant) {
+func (c *Codec) znodeGrant(g *znode.Grant) {
 	defer c.endSmall(c.beginSmall())
 	if c.key("Identity", false) {
 		c.znodeIdentity(&g.Identity)
@@ -81,9 +81,9 @@ func (c *canonical) znodeGrant(g *znode.Grant) {
 	integer(c, "Perms", &g.Perms)
 }
 
-func (c *canonical) znodeOp(op *znode.Op) {
+func (c *Codec) znodeOp(op *znode.Op) {
 	defer c.endSmall(c.beginSmall())
-	listField(c, "ACL", &op.ACL, (*canonical).znodeGrant)
+	listField(c, "ACL", &op.ACL, (*Codec).znodeGrant)
 	integer(c, "Code", &op.Code)
 	c.flag("Container", &op.Container)
 	c.bytes("Data", &op.Data)
@@ -96,20 +96,20 @@ func (c *canonical) znodeOp(op *znode.Op) {
 	c.flag("WantStat", &op.WantStat)
 }
 
-func (c *canonical) znodeWritten(w *znode.Written) {
+func (c *Codec) znodeWritten(w *znode.Written) {
 	defer c.endSmall(c.beginSmall())
-	listField(c, "Outcomes", &w.Outcomes, (*canonical).znodeOutcome)
+	listField(c, "Outcomes", &w.Outcomes, (*Codec).znodeOutcome)
 	integer(c, "Zxid", &w.Zxid)
 }
 
-func (c *canonical) znodeOutcome(o *znode.Outcome) {
+func (c *Codec) znodeOutcome(o *znode.Outcome) {
 	defer c.endSmall(c.beginSmall())
 	integer(c, "Code", &o.Code)
 	integer(c, "Failed", &o.Failed)
-	listField(c, "Results", &o.Results, (*canonical).znodeResult)
+	listField(c, "Results", &o.Results, (*Codec).znodeResult)
 }
 
-func (c *canonical) znodeResult(r *znode.OpResult) {
+func (c *Codec) znodeResult(r *znode.OpResult) {
 	defer c.endSmall(c.beginSmall())
 	if c.key("Stat", r.Stat == nil) {
 		if c.reading {
@@ -120,7 +120,7 @@ func (c *canonical) znodeResult(r *znode.OpResult) {
 	c.text("Suffix", &r.Suffix)
 }
 
-func (c *canonical) znodeStat(s *znode.Stat) {
+func (c *Codec) znodeStat(s *znode.Stat) {
 	defer c.endSmall(c.beginSmall())
 	integer(c, "Aversion", &s.Aversion)
 	integer(c, "Ctime", &s.Ctime)

@@ -1,4 +1,13 @@
-package state
+// Package canonical encodes and decodes the most common types with hand-written code, because the
+// msgpack library takes about five times as long. Registrations, keys and their rows make up most
+// of the log and of snapshots, and instances with their checks make up most RPC responses.
+//
+// The output is byte for byte what the library would write: each field with its name, sorted by
+// name. (The sparse types, which omit zero fields, are the exception.) A single method per struct
+// handles both directions, so encoding and decoding cannot disagree. Other types, and input in any
+// other layout, fall back to the library. A randomized test checks that both encodings agree. New
+// types should use the library.
+package canonical
 
 import (
 	"slices"
@@ -9,19 +18,9 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// This file encodes and decodes the most common types with hand-written code, because the msgpack
-// library takes about five times as long. Registrations, keys and their rows make up most of the
-// log and of snapshots, and instances with their checks make up most RPC responses.
-//
-// The output is byte for byte what the library would write: each field with its name, sorted by
-// name. (The sparse types, which omit zero fields, are the exception.) A single method per struct
-// handles both directions, so encoding and decoding cannot disagree. Other types, and input in any
-// other layout, fall back to the library. A randomized test checks that both encodings agree. New
-// types should use the library.
-
-// canonical is the hand-written msgpack encoder and decoder. It is not safe for concurrent use. It
+// Codec is the hand-written msgpack encoder and decoder. It is not safe for concurrent use. It
 // never modifies a value that it encodes, because other goroutines may be reading that value.
-type canonical struct {
+type Codec struct {
 	// b is the output when encoding, and the input when decoding. at is the read position in b.
 	b       []byte
 	at      int
@@ -44,18 +43,22 @@ type canonical struct {
 	textMaps internTable[map[string]string]
 }
 
-// write appends the encoding of v to dst. It returns false if v has no hand-written encoding.
-func (c *canonical) write(dst []byte, v any) ([]byte, bool) {
+// Unshare discards the cached lists and maps, so that the values decoded from now on share none
+// with earlier values. Strings stay cached, because they cannot be modified.
+func (c *Codec) Unshare() { *c = Codec{texts: c.texts} }
+
+// Write appends the encoding of v to dst. It returns false if v has no hand-written encoding.
+func (c *Codec) Write(dst []byte, v any) ([]byte, bool) {
 	c.b, c.reading = dst, false
 	known := c.any(v)
 	dst, c.b = c.b, nil
 	return dst, known
 }
 
-// read decodes b into v, and reports whether it succeeded. If decoding fails partway, v is reset to
+// Read decodes b into v, and reports whether it succeeded. If decoding fails partway, v is reset to
 // zero, so that the caller can fall back to the library. Decoding a registration into the same v
 // again reuses v's memory.
-func (c *canonical) read(b []byte, v any) bool {
+func (c *Codec) Read(b []byte, v any) bool {
 	c.b, c.at, c.reading, c.failed = b, 0, true, false
 	known := c.any(v)
 	whole := known && !c.failed && c.at == len(b)
@@ -67,7 +70,7 @@ func (c *canonical) read(b []byte, v any) bool {
 }
 
 // any encodes or decodes v, if its type has a hand-written encoding. Otherwise it returns false.
-func (c *canonical) any(v any) bool {
+func (c *Codec) any(v any) bool {
 	switch v := v.(type) {
 	case *health.Register:
 		c.registration(v)
@@ -115,7 +118,7 @@ func (c *canonical) any(v any) bool {
 }
 
 // reset sets v to zero after decoding has failed partway.
-func (c *canonical) reset(v any) {
+func (c *Codec) reset(v any) {
 	switch v := v.(type) {
 	case *health.Register:
 		*v = health.Register{}
@@ -142,7 +145,7 @@ func (c *canonical) reset(v any) {
 	}
 }
 
-func (c *canonical) registration(r *health.Register) {
+func (c *Codec) registration(r *health.Register) {
 	defer c.end(c.fields(2))
 	c.key("Checks", false)
 	if n, there := c.list(len(r.Checks), r.Checks != nil); c.reading {
@@ -170,7 +173,7 @@ func (c *canonical) registration(r *health.Register) {
 // reuseChecks returns a slice of n checks to decode into, and reuses the memory of checks if
 // possible. The parameter "there" is false if the encoded list is nil, and the result is then nil
 // too.
-func (c *canonical) reuseChecks(checks []health.Check, n int, there bool) []health.Check {
+func (c *Codec) reuseChecks(checks []health.Check, n int, there bool) []health.Check {
 	switch {
 	case !there:
 		return nil
@@ -183,14 +186,14 @@ func (c *canonical) reuseChecks(checks []health.Check, n int, there bool) []heal
 	return slices.Grow(checks[:0], n)[:n]
 }
 
-func (c *canonical) set(s *kv.Set) {
+func (c *Codec) set(s *kv.Set) {
 	defer c.end(c.fields(3))
 	c.number("Flags", &s.Flags)
 	c.text("Key", &s.Key)
 	c.bytes("Value", &s.Value)
 }
 
-func (c *canonical) entry(e *kv.Entry) {
+func (c *Codec) entry(e *kv.Entry) {
 	defer c.end(c.fields(8))
 	c.number("CreateIndex", &e.CreateIndex)
 	c.number("Flags", &e.Flags)
@@ -202,13 +205,13 @@ func (c *canonical) entry(e *kv.Entry) {
 	c.number("Version", &e.Version)
 }
 
-func (c *canonical) mark(name *string, index *uint64) {
+func (c *Codec) mark(name *string, index *uint64) {
 	defer c.end(c.fields(2))
 	c.number("Index", index)
 	c.text("Name", name)
 }
 
-func (c *canonical) node(n *catalog.Node) {
+func (c *Codec) node(n *catalog.Node) {
 	defer c.end(c.fields(8))
 	c.text("Address", &n.Address)
 	c.number("CreateIndex", &n.CreateIndex)
@@ -220,7 +223,7 @@ func (c *canonical) node(n *catalog.Node) {
 	c.textMap("TaggedAddresses", &n.TaggedAddresses)
 }
 
-func (c *canonical) locality(name string, l **catalog.Locality) {
+func (c *Codec) locality(name string, l **catalog.Locality) {
 	if !c.key(name, *l == nil) {
 		return
 	}
@@ -239,7 +242,7 @@ func (c *canonical) locality(name string, l **catalog.Locality) {
 	c.text("Zone", &(*l).Zone)
 }
 
-func (c *canonical) instance(s *catalog.Service) {
+func (c *Codec) instance(s *catalog.Service) {
 	// An instance has 17 fields, and Ports as an 18th only if it has named ports. Instances without
 	// named ports thus keep the encoding and the hash that earlier releases gave them.
 	const alwaysPresent = 17
@@ -275,7 +278,7 @@ func (c *canonical) instance(s *catalog.Service) {
 	}
 }
 
-func (c *canonical) ports(ports *catalog.Ports) {
+func (c *Codec) ports(ports *catalog.Ports) {
 	n, _ := c.list(len(*ports), true)
 	if c.reading {
 		if n == 0 || n > catalog.MaxPorts { // leave such a list to the library, which allocates with care
@@ -289,26 +292,26 @@ func (c *canonical) ports(ports *catalog.Ports) {
 	}
 }
 
-func (c *canonical) port(p *catalog.NamedPort) {
+func (c *Codec) port(p *catalog.NamedPort) {
 	defer c.end(c.fields(3))
 	c.flag("Default", &p.Default)
 	c.text("Name", &p.Name)
 	integer(c, "Port", &p.Port)
 }
 
-func (c *canonical) weights(w *catalog.Weights) {
+func (c *Codec) weights(w *catalog.Weights) {
 	defer c.end(c.fields(2))
 	integer(c, "Passing", &w.Passing)
 	integer(c, "Warning", &w.Warning)
 }
 
-func (c *canonical) address(a *catalog.ServiceAddress) {
+func (c *Codec) address(a *catalog.ServiceAddress) {
 	defer c.end(c.fields(2))
 	c.text("Address", &a.Address)
 	integer(c, "Port", &a.Port)
 }
 
-func (c *canonical) check(k *health.Check) {
+func (c *Codec) check(k *health.Check) {
 	defer c.end(c.fields(16))
 	c.number("CreateIndex", &k.CreateIndex)
 	if c.key("Definition", false) {
@@ -330,7 +333,7 @@ func (c *canonical) check(k *health.Check) {
 	c.text("Type", &k.Type)
 }
 
-func (c *canonical) definition(d *health.Definition) {
+func (c *Codec) definition(d *health.Definition) {
 	defer c.end(c.fields(26))
 	c.text("AliasNode", &d.AliasNode)
 	c.text("AliasService", &d.AliasService)
