@@ -30,7 +30,8 @@ type fakeCloud struct {
 	// pages are the bodies of the successive responses of the API. A body may begin with an HTTP
 	// status and a space.
 	pages []string
-	// without is part of the paths that the metadata service does not have.
+	// without is part of the paths that the metadata service does not have. The values "key" and
+	// "token service" make Google's token service fail instead.
 	without  string
 	requests []*http.Request // to the API, with parsed forms
 }
@@ -41,8 +42,8 @@ func (c *fakeCloud) RoundTrip(r *http.Request) (*http.Response, error) {
 	case "169.254.169.254":
 		c.serveMetadata(w, r)
 	case "oauth2.googleapis.com":
-		if c.without == "key" {
-			w.WriteHeader(http.StatusBadRequest)
+		if status := map[string]int{"key": 400, "token service": 503}[c.without]; status != 0 {
+			w.WriteHeader(status)
 		}
 		io.WriteString(w, `{"access_token": "hush-of-file", "expires_in": 3000}`)
 	default:
@@ -205,7 +206,8 @@ func TestEC2Requests(t *testing.T) {
 func TestEC2Endpoints(t *testing.T) {
 	for _, c := range []struct{ keys, variables, want string }{
 		{"", "", "https://ec2.eu-north-1.amazonaws.com"},
-		{"", "AWS_REGION=us-east-1", "https://ec2.us-east-1.amazonaws.com"},
+		{"", "AWS_REGION=us-east-1", "https://ec2.eu-north-1.amazonaws.com"},
+		{"access_key_id=a secret_access_key=b", "AWS_REGION=us-east-1 AWS_EC2_METADATA_DISABLED=true", "https://ec2.us-east-1.amazonaws.com"},
 		{"region=cn-north-1", "AWS_REGION=us-east-1", "https://ec2.cn-north-1.amazonaws.com.cn"},
 		{"region=us-gov-west-1", "", "https://ec2.us-gov-west-1.amazonaws.com"},
 		{"region=eusc-de-east-1", "", "https://ec2.eusc-de-east-1.amazonaws.eu"},
@@ -245,7 +247,7 @@ func TestAWSProfilesRevealNoSecret(t *testing.T) {
 	if err := os.WriteFile(os.Getenv("AWS_CONFIG_FILE"), []byte("[profile broken]\ncredential_process = echo hush\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for profile, want := range map[string]string{"broken": "found no AWS credentials", "absent": `the AWS profile "absent" does not exist`} {
+	for profile, want := range map[string]string{"broken": "credential_process has failed", "absent": `the AWS profile "absent" does not exist`} {
 		t.Setenv("AWS_PROFILE", profile)
 		_, err := parseCloudEntry(ec2Entry).lookUp(t.Context(), &http.Client{Transport: new(fakeCloud)})
 		if text := fmt.Sprint(err); !strings.Contains(text, want) || strings.Contains(text, "hush") {
@@ -317,7 +319,7 @@ func TestGCERequests(t *testing.T) {
 	}
 	for keys, want := range map[string][2]string{
 		"":                         {"shop", "Bearer hush-of-instance"},
-		"credentials_file=" + file: {"of-file", "Bearer hush-of-file"},
+		"credentials_file=" + file: {"shop", "Bearer hush-of-file"},
 		"project_name=other credentials_file=" + file: {"other", "Bearer hush-of-file"},
 	} {
 		c := &fakeCloud{pages: []string{gceList("next page"), gceList("", "us-a RUNNING registry 10.0.0.1")}}
@@ -331,8 +333,21 @@ func TestGCERequests(t *testing.T) {
 		}
 	}
 	t.Setenv("GOOGLE_APPLICATION_CREDENTIALS", file)
+	outside := &fakeCloud{without: "project-id", pages: []string{"{}"}}
+	if outside.lookUp(t, gceEntry); len(outside.requests) != 1 || !strings.Contains(outside.requests[0].URL.Path, "/of-file/") {
+		t.Errorf("outside Compute Engine, the requests are %v", outside.requests)
+	}
 	if _, err := (&fakeCloud{without: "key"}).lookUp(t, gceEntry); !incident.CloudCredentials.In(err) || !strings.Contains(err.Error(), "is rejected") {
 		t.Errorf("with a revoked key: %v", err)
+	}
+	if _, err := (&fakeCloud{without: "token service"}).lookUp(t, gceEntry); !strings.Contains(fmt.Sprint(err), "is unavailable (status 503)") {
+		t.Errorf("during an outage: %v", err)
+	}
+	if err := os.WriteFile(file, []byte(`{"installed": {"client_secret": "hush", "redirect_uris": ["http://localhost"]}}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := new(fakeCloud).lookUp(t, gceEntry); !strings.Contains(fmt.Sprint(err), "not a valid key") {
+		t.Errorf("with the file of an OAuth client: %v", err)
 	}
 }
 
@@ -386,7 +401,7 @@ func TestCheckNamesTheKeys(t *testing.T) {
 	}{
 		{ec2Entry + " region=", "", false},
 		{`tag_value=a provider="gce"`, "", false},
-		{"provider=aws tag_key=role", `the key "tag_value" is missing or empty; the keys for this provider are tag_key, tag_value, region`, true},
+		{"provider=aws tag_key=role", `the key "tag_value" is missing or empty; the keys for this provider are tag_key, tag_value, region`, false},
 		{"provider=aws tag_key=role tag_vaule=hush", `the key "tag_value" is missing or empty, and the key "tag_vaule" is unknown`, true},
 		{"provider=gce Tag-value=hush", `the key "Tag-value" is unknown`, true},
 		{ec2Entry + " regoin=x", `the key "regoin" is unknown`, false},

@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 
@@ -37,7 +36,7 @@ type googleAccount struct {
 // first call, as it can be during a boot, that function never tries the service again. It also
 // ignores the deadline.
 func openGoogleAccount(ctx context.Context, s settings, client *http.Client) (*googleAccount, error) {
-	a := &googleAccount{project: s["project_name"], client: cmp.Or(client, http.DefaultClient)}
+	a := &googleAccount{client: cmp.Or(client, http.DefaultClient)}
 	instance := metadata.NewClient(client) // without a client, it bypasses any proxy
 	var err error
 	if path := googleCredentialsFile(s); path != "" {
@@ -48,10 +47,17 @@ func openGoogleAccount(ctx context.Context, s settings, client *http.Client) (*g
 	if err != nil {
 		return nil, incident.CloudCredentials.Mark(err)
 	}
-	if a.project == "" {
-		if a.project, err = instance.GetWithContext(ctx, "project/project-id"); err != nil {
-			return nil, errors.New("the project is unknown, because the metadata service does not respond; set the key project_name")
-		}
+	if s["project_name"] != "" {
+		a.project = s["project_name"]
+		return a, nil
+	}
+	// The instance's own project takes precedence over that of the credentials, as it does for the
+	// program "discover".
+	quick, cancel := context.WithTimeout(ctx, metadataTimeout)
+	defer cancel()
+	own, _ := instance.GetWithContext(quick, "project/project-id") // empty after an error
+	if a.project = cmp.Or(own, a.project); a.project == "" {
+		return nil, errors.New("the project is unknown, because the metadata service does not respond; set the key project_name")
 	}
 	return a, nil
 }
@@ -82,7 +88,7 @@ func (a *googleAccount) logInAsInstance(ctx context.Context, instance *metadata.
 	return nil
 }
 
-// logInWithFile also sets the project, unless the entry names one. Its errors omit the path,
+// logInWithFile also sets the project to that of the credentials. Its errors omit the path,
 // because users sometimes put the credentials themselves in its place.
 func (a *googleAccount) logInWithFile(ctx context.Context, path string) error {
 	content, err := readCredentials(path)
@@ -94,7 +100,8 @@ func (a *googleAccount) logInWithFile(ctx context.Context, path string) error {
 	}
 	errInvalid := errors.New("the Google credentials file is not a valid key in JSON format")
 	var file struct{ Type google.CredentialsType }
-	if json.Unmarshal(content, &file) != nil {
+	// The library would panic on the file of an OAuth client, which has no type.
+	if json.Unmarshal(content, &file) != nil || file.Type == "" {
 		return errInvalid
 	}
 	// The library sends some requests without the context, so the transport adds the deadline.
@@ -104,16 +111,20 @@ func (a *googleAccount) logInWithFile(ctx context.Context, path string) error {
 	if err != nil {
 		return errInvalid
 	}
-	a.project = cmp.Or(a.project, found.ProjectID)
+	a.project = found.ProjectID
 	a.token, err = found.TokenSource.Token()
-	if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
-		return fmt.Errorf("the key in the credentials file is rejected; check the key and this host's clock (%s)", errorCode(refused.Response.StatusCode, refused.ErrorCode))
-	} else if failed, ok := errors.AsType[*url.Error](err); ok {
-		return fmt.Errorf("cannot reach Google's token service: %w", failed.Err)
-	} else if err != nil {
+	if err == nil {
+		return nil
+	}
+	refused, ok := errors.AsType[*oauth2.RetrieveError](err)
+	if !ok {
 		return errors.New("cannot get a token with the Google credentials file: its key is invalid, or Google's token service is unreachable")
 	}
-	return nil
+	status := refused.Response.StatusCode
+	if status == http.StatusTooManyRequests || status >= http.StatusInternalServerError {
+		return fmt.Errorf("cannot get a token, because Google's token service is unavailable (status %d)", status)
+	}
+	return fmt.Errorf("the key in the credentials file is rejected; check the key and this host's clock (%s)", errorCode(status, refused.ErrorCode))
 }
 
 // readCredentials reads a file of at most maxCredentials bytes, as an editor may have saved it.
