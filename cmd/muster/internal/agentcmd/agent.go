@@ -205,6 +205,9 @@ func (r *agentRunner) load() (*config.Config, error) {
 // failStart prints the error that has prevented the start, and returns the exit status.
 func failStart(w io.Writer, err error) error {
 	briefly(func() { printStartError(w, err) })
+	if status, _ := signalStatus(); status != 0 && errors.Is(err, errStartAbandoned) {
+		return cli.ExitStatus(status)
+	}
 	return cli.ExitStatus(cli.ExitFailed)
 }
 

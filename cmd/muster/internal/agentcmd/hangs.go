@@ -22,9 +22,11 @@ func briefly(f func()) {
 	}
 }
 
+var errStartAbandoned = fmt.Errorf("stopped by a signal, because the agent had still not started %v later", stopTimeout)
+
 // unlessStopped calls a step of the agent's start, and returns its result. signaled must end when a
 // shutdown signal arrives. The step then has stopTimeout to finish, after which unlessStopped
-// returns an error.
+// returns errStartAbandoned.
 func unlessStopped[T any](signaled context.Context, step func() (T, error)) (T, error) {
 	var result T
 	var err error
@@ -43,6 +45,6 @@ func unlessStopped[T any](signaled context.Context, step func() (T, error)) (T, 
 		return result, err
 	case <-time.After(stopTimeout):
 		var none T
-		return none, fmt.Errorf("stopped by a signal, because the agent had still not started %v later", stopTimeout)
+		return none, errStartAbandoned
 	}
 }

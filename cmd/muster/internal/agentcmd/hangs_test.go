@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
 func TestSignalEndsAStartThatHangs(t *testing.T) {
@@ -45,4 +47,13 @@ func TestFailedStartExitsAlthoughStandardErrorIsFull(t *testing.T) {
 			t.Errorf("got %v after %v", err, time.Since(began))
 		}
 	})
+}
+
+func TestAbandonedStartHasTheExitStatusOfASignal(t *testing.T) {
+	t.Setenv("MUSTER_SIGNAL_EXIT_STATUS", "143")
+	for err, want := range map[error]error{errStartAbandoned: cli.ExitStatus(143), io.EOF: cli.ExitStatus(cli.ExitFailed)} {
+		if got := failStart(io.Discard, err); got != want {
+			t.Errorf("%v: got %v, want %v", err, got, want)
+		}
+	}
 }

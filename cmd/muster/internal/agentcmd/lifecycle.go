@@ -84,7 +84,7 @@ func (l *lifecycle) run() int {
 	go l.dump(ctx)
 	// Reloads run in a goroutine of their own, because they can wait for a file forever. One
 	// waiting reload is enough, since it reads whatever has changed before it begins.
-	reloads, reloadsEnded := make(chan string, 1), make(chan struct{})
+	reloads, reloadsEnded := make(chan string, 1), make(chan error)
 	go func() {
 		defer close(reloadsEnded)
 		for reason := range reloads {
@@ -113,7 +113,9 @@ func (l *lifecycle) run() int {
 				briefly(l.signaled)
 			}
 			close(reloads)
-			briefly(func() { <-reloadsEnded })
+			if errors.Is(l.await(reloadsEnded, fileTimeout), errSecondSignal) {
+				return cmp.Or(l.signalStatus, cli.ExitFailed)
+			}
 			if l.leavesOn(received) {
 				l.logger.Info(phraseLeaving, "signal", received.String())
 				return cmp.Or(l.signalStatus, l.leave(stop, stopped))

@@ -80,20 +80,21 @@ func TestLifecycle(t *testing.T) {
 	client := config.Config{SkipLeaveOnInterrupt: false, LeaveOnTerminate: true}
 	broken := errors.New("the disk is on fire")
 	for _, test := range []struct {
-		name       string
-		config     config.Config
-		agent      fakeAgent
-		hangLeave  bool
-		hangRun    bool
-		hangReload bool
-		signals    []sent
-		changes    []time.Duration // delays between the changes of the configuration files
-		code       int
-		left       bool
-		reloads    int
-		took       time.Duration
-		inErrors   string
-		inTheLog   string
+		name        string
+		config      config.Config
+		agent       fakeAgent
+		hangLeave   bool
+		hangRun     bool
+		hangReload  bool
+		unannounced bool
+		signals     []sent
+		changes     []time.Duration // delays between the changes of the configuration files
+		code        int
+		left        bool
+		reloads     int
+		took        time.Duration
+		inErrors    string
+		inTheLog    string
 	}{
 		{name: "server, terminated", config: server, signals: []sent{{syscall.SIGTERM, time.Second}},
 			code: 1, took: time.Second, inTheLog: phraseNoLeave},
@@ -138,6 +139,8 @@ func TestLifecycle(t *testing.T) {
 			signals: []sent{{syscall.SIGHUP, 0}, {syscall.SIGTERM, time.Second}}, code: 1, took: time.Second, inTheLog: broken.Error()},
 		{name: "reload that hangs", config: client, hangReload: true, reloads: 1, left: true,
 			signals: append(slices.Repeat([]sent{{syscall.SIGHUP, time.Second}}, 20), sent{syscall.SIGTERM, 0}), took: 20*time.Second + fileTimeout},
+		{name: "second signal during a reload that hangs", config: client, hangReload: true, reloads: 1, unannounced: true,
+			signals: []sent{{syscall.SIGHUP, 0}, {syscall.SIGTERM, time.Second}, {syscall.SIGTERM, time.Second}}, code: 1, took: 2 * time.Second},
 
 		{name: "agent that left on request", config: server,
 			agent: fakeAgent{runFunc: func(context.Context) error { return nil }}, code: 0},
@@ -183,7 +186,7 @@ func TestLifecycle(t *testing.T) {
 					errors:  &errs,
 				}
 				code := life.run()
-				if len(test.signals) > 0 && !test.left && !fake.announced {
+				if len(test.signals) > 0 && !test.left && !test.unannounced && !fake.announced {
 					t.Error("the agent stopped without announcing it")
 				}
 				if code != test.code {
