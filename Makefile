@@ -202,7 +202,7 @@ docs:
 
 ## released-names: append the new names of this release to packaging/released-names.txt
 released-names:
-	MUSTER_TEST_RECORD_NAMES=1 go test -count=1 -p=1 -run '^TestReleased' ./api ./agent/config ./agent/telemetry ./cmd/muster/internal/commands $(E2E)
+	MUSTER_TEST_RECORD_NAMES=1 go test -count=1 -p=1 -run '^TestReleased' ./api ./agent/config ./agent/state ./agent/telemetry ./cmd/muster/internal/commands $(E2E)
 
 ## screenshot: regenerate the pictures of the Web UI; requires Chromium
 screenshot:

@@ -64,6 +64,19 @@ func Released(t testing.TB, top, kind string, current []string) {
 	}
 }
 
+// ReleasedNames returns the names of the given kind that any release has had. top is the path of
+// the repository's root.
+func ReleasedNames(t testing.TB, top, kind string) map[string]bool {
+	t.Helper()
+	names := map[string]bool{}
+	for line := range strings.Lines(readFile(t, filepath.Join(top, namesFile))) {
+		if name, ok := strings.CutPrefix(strings.TrimSpace(line), kind+" "); ok {
+			names[name] = true
+		}
+	}
+	return names
+}
+
 func readFile(t testing.TB, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
