@@ -142,11 +142,8 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		Why:             why,
 		DiscoveryCache:  why.DiscoveryCache,
 
-		Telemetry: struct {
-			*telemetry.Registry
-			*logging.Monitors
-		}{p.telemetry, p.monitors},
-		Logger: p.componentLogger("http"),
+		Telemetry: telemetryAPI{p.telemetry, p.monitors},
+		Logger:    p.componentLogger("http"),
 	}
 	if v.member != nil {
 		deps.Local = v.member
@@ -185,4 +182,10 @@ func newDNS(p *process, auth *accessControl, s *store.Store, consumers consumer.
 
 		Federated: true, TranslateAddresses: c.TranslateWANAddrs,
 	})
+}
+
+// telemetryAPI serves the metrics and the log to the HTTP API.
+type telemetryAPI struct {
+	*telemetry.Registry
+	*logging.Monitors
 }

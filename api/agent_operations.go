@@ -102,11 +102,14 @@ func inASCII(encoded string) string {
 	return b.String()
 }
 
+// leaveReporter is implemented by an [Agent] that can say why it has failed to leave.
+type leaveReporter interface{ LeaveError() error }
+
 // leave makes the agent leave the cluster. The response is sent while the agent is still shutting
 // down.
 func leave(c *call) (any, error) {
 	c.h.Agent.Leave()
-	if agent, ok := c.h.Agent.(interface{ LeaveError() error }); ok && agent.LeaveError() != nil {
+	if agent, ok := c.h.Agent.(leaveReporter); ok && agent.LeaveError() != nil {
 		return nil, refuse(http.StatusInternalServerError, "%v", agent.LeaveError())
 	}
 	return empty{}, nil

@@ -8,8 +8,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// ownPool is a [Pool] that also knows when the catalog may lack this agent's own instances.
-type ownPool interface {
+// OwnPool is a [Pool] that also knows when the catalog may lack this agent's own instances.
+type OwnPool interface {
 	// Leaving reports whether this agent is leaving the cluster. The servers then remove its
 	// instances from the catalog, even if the agent is only restarting.
 	Leaving() bool
@@ -41,7 +41,7 @@ func (s Settled) check(o mvcc.ReadOptions, q, value any, meta mvcc.Meta, err err
 // mayBeFalselyEmpty reports whether value, the result of q, may be empty only because this agent is
 // joining or leaving the cluster.
 func (s *Store) mayBeFalselyEmpty(q, value any) bool {
-	own, ok := s.Pool.(ownPool)
+	own, ok := s.Pool.(OwnPool)
 	if !ok {
 		return false
 	}

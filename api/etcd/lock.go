@@ -229,9 +229,9 @@ func (s *server) abandon(ctx context.Context, own *etcd.Version) {
 	}
 }
 
-// detacher is implemented by a [Store] that can keep waiting for a write's result after the
+// Detacher is implemented by a [Store] that can keep waiting for a write's result after the
 // client's call has been canceled.
-type detacher interface {
+type Detacher interface {
 	// Detach returns the context to use for such a write. If ctx is canceled before the write is
 	// sent, the write is dropped. If ctx is canceled later, the store still waits for the result.
 	Detach(ctx context.Context) context.Context
@@ -242,7 +242,7 @@ type detacher interface {
 // too long.
 func (s *server) writeWithRetry(ctx context.Context, op etcd.Op, request *pb.PutRequest) (*etcd.Result, error) {
 	writing := ctx
-	if store, ok := s.Store.(detacher); ok {
+	if store, ok := s.Store.(Detacher); ok {
 		// Wait for the result even if the call is canceled. If the write has created a key, the
 		// caller must know, so that it can delete the key.
 		writing = store.Detach(ctx)

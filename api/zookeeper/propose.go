@@ -22,8 +22,8 @@ type proposal struct {
 	done     chan struct{}
 }
 
-// limiter is implemented by a [Store] that can have a rate limit.
-type limiter interface{ Limited() bool }
+// Limiter is implemented by a [Store] that can have a rate limit.
+type Limiter interface{ Limited() bool }
 
 // batchKey returns a key that is equal for the proposals that may share a Raft log entry. An entry
 // has one token and one deadline, so the key includes the token and the session timeout. A rate
@@ -31,7 +31,7 @@ type limiter interface{ Limited() bool }
 // host.
 func (c *conn) batchKey(token string) string {
 	host := ""
-	if store, ok := c.server.config.Store.(limiter); ok && store.Limited() {
+	if store, ok := c.server.config.Store.(Limiter); ok && store.Limited() {
 		host = hostOf(c.socket.RemoteAddr())
 	}
 	return strconv.FormatInt(c.timeout.Milliseconds(), 10) + " " + host + " " + token
