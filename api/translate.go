@@ -9,6 +9,14 @@ import (
 // tagWAN is the key of the tagged address that other datacenters use.
 const tagWAN = "wan"
 
+// Three places translate addresses for other datacenters, and their released results differ:
+//
+//   - The responses in this file use only the tag "wan", as Consul's do. They also list all tagged
+//     addresses, so a client can read "wan_ipv4" and "wan_ipv6" by itself.
+//   - [dialAddress] must return one address that the caller can reach, so it falls back to those two
+//     tags.
+//   - Package dnsserver answers for one address family at a time, so it prefers that family's tag.
+
 // translatable is an element of a response whose addresses can be replaced with WAN addresses. Each
 // response builds its own elements, so useWAN does not modify the rows that requests share.
 type translatable interface{ useWAN() }
