@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -41,7 +42,7 @@ func (h *Handler) RefusedRegistrations() []RefusedRegistration {
 // instance ID, and adds a new one if err is not nil. It also removes a rejection with the same
 // service and port, because some clients choose a new ID each time they start.
 func (all *refusedRegistrations) note(body *serviceRegistration, err error) {
-	r := RefusedRegistration{Service: clip(body.Name), ID: clip(body.ID), Port: firstNonZero(body.Port, body.Ports.Default()), Time: time.Now()}
+	r := RefusedRegistration{Service: clip(body.Name), ID: clip(body.ID), Port: cmp.Or(body.Port, body.Ports.Default()), Time: time.Now()}
 	if r.ID == "" {
 		r.ID = r.Service
 	}
