@@ -21,6 +21,12 @@ type etcdKeyInfo struct {
 	Lease                                string
 }
 
+// etcdKeyDetail is the response for a single key.
+type etcdKeyDetail struct {
+	etcdKeyInfo
+	Value []byte
+}
+
 func newEtcdKeyInfo(k etcd.KeyInfo) etcdKeyInfo {
 	info := etcdKeyInfo{Key: k.Key, Size: k.Size, CreateRevision: k.CreateRevision, ModRevision: k.ModRevision, Version: k.Version, Lease: formatLeaseID(k.Lease)}
 	if !utf8.ValidString(k.Key) {
@@ -72,10 +78,7 @@ func readEtcdKey(c *call) (any, error) {
 			return c.rawValue(v.Value)
 		}
 		info := etcd.KeyInfo{Key: v.Key, Size: len(v.Value), CreateRevision: v.CreateRevision, ModRevision: v.ModRevision, Version: v.Version, Lease: v.Lease}
-		return struct {
-			etcdKeyInfo
-			Value []byte
-		}{newEtcdKeyInfo(info), v.Value}
+		return etcdKeyDetail{newEtcdKeyInfo(info), v.Value}
 	})
 }
 

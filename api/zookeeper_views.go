@@ -65,6 +65,15 @@ func listZnodeChildren(c *call) (any, error) {
 	})
 }
 
+// znodeDetail is the response for a single znode.
+type znodeDetail struct {
+	Path, Kind string
+	Data       []byte
+	TTL        int64 `json:",omitempty"`
+	ACL        []znodeGrant
+	Stat       znodeStat
+}
+
 func readZnode(c *call) (any, error) {
 	if c.value("path") == "" {
 		return nil, badRequest("Missing parameter: path")
@@ -77,13 +86,7 @@ func readZnode(c *call) (any, error) {
 		for i, g := range n.ACL {
 			grants[i] = newZnodeGrant(g)
 		}
-		return struct {
-			Path, Kind string
-			Data       []byte
-			TTL        int64 `json:",omitempty"`
-			ACL        []znodeGrant
-			Stat       znodeStat
-		}{n.Path, n.Kind(), n.Data, n.TTL, grants, newZnodeStat(n.Stat())}
+		return znodeDetail{n.Path, n.Kind(), n.Data, n.TTL, grants, newZnodeStat(n.Stat())}
 	})
 }
 

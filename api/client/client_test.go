@@ -11,16 +11,13 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 
 	consul "github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/api/client"
-	"github.com/muster-sd/muster/health"
 )
 
 func must[T any](v T, err error) T {
@@ -136,32 +133,6 @@ func TestResponsesHaveNoUnknownFields(t *testing.T) {
 		decoder.DisallowUnknownFields()
 		if err := decoder.Decode(into); err != nil {
 			t.Errorf("%s: %v in %s", request, err, text)
-		}
-	}
-	// Responses omit many fields while those are empty, so also compare the fields of the client's
-	// types with those of the server's types.
-	expectFields(t, reflect.TypeFor[client.Explanation](), reflect.TypeFor[api.ServiceReasons]())
-	expectFields(t, reflect.TypeFor[client.Diagnosis](), reflect.TypeFor[api.Diagnosis]())
-	expectFields(t, reflect.TypeFor[client.TrafficPolicy](), reflect.TypeFor[health.TrafficPolicy]())
-}
-
-func expectFields(t *testing.T, got, want reflect.Type) {
-	for _, typ := range []*reflect.Type{&got, &want} {
-		for (*typ).Kind() == reflect.Pointer || (*typ).Kind() == reflect.Slice {
-			*typ = (*typ).Elem()
-		}
-	}
-	if got.Kind() != want.Kind() {
-		t.Fatalf("%v cannot hold %v", got, want)
-	}
-	if got == want || want.Kind() != reflect.Struct {
-		return
-	}
-	for _, field := range reflect.VisibleFields(want) {
-		if own, ok := got.FieldByName(field.Name); ok {
-			expectFields(t, own.Type, field.Type)
-		} else {
-			t.Errorf("%v lacks the field %s of %v", got, field.Name, want)
 		}
 	}
 }

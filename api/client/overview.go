@@ -63,7 +63,9 @@ type Overview struct {
 // RemovedService is a service that has lost its last instance. That instance was on Node.
 type RemovedService struct {
 	Service, Node string
-	Time          time.Time
+	// Tag is set if only this tag of the service has lost its last instance.
+	Tag  string `json:",omitempty"`
+	Time time.Time
 	// Lost is true if the last instance was removed together with its node, or while it was
 	// failing.
 	Lost bool
