@@ -10,7 +10,7 @@ import (
 )
 
 // Muster is Muster's own version. It follows semantic versioning.
-const Muster = "0.15.0"
+const Muster = "0.16.0"
 
 // Tag is the gossip tag in which every agent publishes [Muster]. Releases before 0.4 do not set it.
 const Tag = "muster_version"
