@@ -4,9 +4,12 @@ package e2e
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
 	"fmt"
+	"io"
 	"os/exec"
+	"regexp"
 	"slices"
 	"sync"
 	"testing"
@@ -195,19 +198,31 @@ func saveSnapshot(t *testing.T, p *proctest.Agent) []byte {
 	return file.Bytes()
 }
 
-// restoredIndex is a lower bound for indexes after a snapshot restore through the Raft log. Such a
-// restore advances the index to the current Unix time in microseconds.
-const restoredIndex = 1e15
+// restoredIndex returns a lower bound for indexes after a snapshot file is restored through the Raft
+// log. They have 16 digits, unless the file says that 13 are enough, as since release 0.15.
+func restoredIndex(t *testing.T, file []byte) uint64 {
+	t.Helper()
+	content, err := gzip.NewReader(bytes.NewReader(file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	all, _ := io.ReadAll(content) // the restore has verified the file
+	if regexp.MustCompile(`"ShortNumbers": ?true`).Match(all) {
+		return 1e12
+	}
+	return 1e15
+}
 
 // restoreThroughLog restores a snapshot file through the API. It then writes key, and checks that
-// the key's index is at least restoredIndex.
+// the key's index is at least [restoredIndex].
 func restoreThroughLog(t *testing.T, p *proctest.Agent, file []byte, key string) {
 	t.Helper()
 	if err := p.Client.Snapshot().Restore(nil, bytes.NewReader(file)); err != nil {
 		t.Fatal(err)
 	}
 	sendChanges(t, p, []recordedChange{{"/v1/kv/" + key, "after a restore"}})
-	if got, _, err := p.Client.KV().Get(key, nil); err != nil || got == nil || got.ModifyIndex < restoredIndex {
-		t.Fatalf("%s = %+v, %v; want an index of 16 digits", key, got, err)
+	least := restoredIndex(t, file)
+	if got, _, err := p.Client.KV().Get(key, nil); err != nil || got == nil || got.ModifyIndex < least {
+		t.Fatalf("%s = %+v, %v; want an index of at least %d", key, got, err, least)
 	}
 }
