@@ -18,7 +18,7 @@ type systemLog interface {
 
 // Syslog writes messages to syslog through a [Queue]. If syslog stalls for long, messages are
 // dropped, and a later message says how many.
-type Syslog struct{ lines *Queue }
+type Syslog struct{ *Queue }
 
 // OpenSyslog connects to syslog. facility is a value of the syslog_facility setting, such as
 // "LOCAL0".
@@ -46,15 +46,9 @@ func (s *Syslog) WriteLevel(level slog.Level, b []byte) (int, error) {
 	if first, rest, ok := bytes.Cut(text, []byte(" ")); ok && bytes.HasSuffix(first, []byte("Z")) {
 		text = rest
 	}
-	_, err := s.lines.WriteLevel(level, text)
+	_, err := s.Queue.WriteLevel(level, text)
 	return len(b), err
 }
 
 // Write writes a message at the info level, because its real level is unknown.
 func (s *Syslog) Write(b []byte) (int, error) { return s.WriteLevel(slog.LevelInfo, b) }
-
-// Close waits briefly for the queued messages, and closes the connection. It may be called more
-// than once.
-func (s *Syslog) Close() error { return s.lines.Close() }
-
-func (s *Syslog) queue() *Queue { return s.lines }
