@@ -38,7 +38,7 @@ func TestNoZombies(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return c.(*scriptChecker)
+		return c.(*abandoningChecker).command.(*scriptChecker)
 	}
 	killed := made("sleep 300 & sleep 300 & (sleep 300 & wait) & wait")
 	for range 5 {
