@@ -24,18 +24,21 @@ const holdLimit = 5 * time.Second
 // A leader that was suspended while another was elected serves no stale read when it resumes, even
 // if Raft has not stepped down. Only the lease prevents such reads, so a build whose lease never
 // expires must fail the same scenario.
+//
+// The test needs a way to block the Raft loop. Both builds therefore wait for a stalled log, which
+// the released binary does not do.
 func TestFaultsOfLease(t *testing.T) {
 	if *faultTime == 0 {
 		t.Skip("it builds a broken binary: give -faults")
 	}
 	t.Parallel()
 	t.Run("as it is", func(t *testing.T) {
-		if err := readFromDeposedLeader(t, binary(t)); err != nil {
+		if err := readFromDeposedLeader(t, buildEdited(t, blockingLog)); err != nil {
 			t.Error(err)
 		}
 	})
 	t.Run("without the check", func(t *testing.T) {
-		err := readFromDeposedLeader(t, withoutLease(t))
+		err := readFromDeposedLeader(t, buildEdited(t, blockingLog, endlessLease))
 		if err == nil || !strings.Contains(err.Error(), "not linearizable") {
 			t.Errorf("the history check returned %v, want a history that is not linearizable", err)
 		}
@@ -151,24 +154,39 @@ func checkRaftBlocked(ctx context.Context, a *proctest.Agent) error {
 	return fmt.Errorf("the Raft loop of %s is not blocked on a warning in checkLeaderLease", a.Name)
 }
 
-// withoutLease builds the binary with a lease that never ends once it has begun.
-func withoutLease(t *testing.T) string {
+// sourceEdit replaces a text in a source file, whose path is relative to the repository.
+type sourceEdit struct{ path, old, new string }
+
+var (
+	// blockingLog makes each log call wait until its line is written.
+	blockingLog = sourceEdit{"agent/logging/queue.go", "maxWait - time.Since(q.writing.began)", "time.Hour"}
+	// endlessLease makes a lease never end once it has begun.
+	endlessLease = sourceEdit{
+		"agent/consensus/lease.go",
+		"func (l *lease) holds() bool {\n",
+		"func (l *lease) holds() bool {\n\tif l.until.Load() > 0 {\n\t\treturn true\n\t}\n",
+	}
+)
+
+// buildEdited builds the binary with the given edits, at most one for each file.
+func buildEdited(t *testing.T, edits ...sourceEdit) string {
 	t.Helper()
-	root, err := filepath.Abs(sourceTop)
-	if err != nil {
-		t.Fatal(err)
+	replaced := map[string]string{}
+	for _, edit := range edits {
+		source, err := filepath.Abs(filepath.Join(sourceTop, edit.path))
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := os.ReadFile(source)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(string(text), edit.old) {
+			t.Fatalf("%s does not contain %q", source, edit.old)
+		}
+		replaced[source] = strings.Replace(string(text), edit.old, edit.new, 1)
 	}
-	source := filepath.Join(root, "agent", "consensus", "lease.go")
-	text, err := os.ReadFile(source)
-	if err != nil {
-		t.Fatal(err)
-	}
-	const check = "func (l *lease) holds() bool {\n"
-	broken := strings.Replace(string(text), check, check+"\tif l.until.Load() > 0 {\n\t\treturn true\n\t}\n", 1)
-	if broken == string(text) {
-		t.Fatalf("%s has no lease check to take out", source)
-	}
-	return buildWith(t, map[string]string{source: broken})
+	return buildWith(t, replaced)
 }
 
 // logPipe is a pipe for an agent's log that can block the agent's writes.
