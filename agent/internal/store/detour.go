@@ -8,7 +8,9 @@ import (
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -21,7 +23,9 @@ import (
 // checks their token.
 //
 // A server whose disk has failed makes the same detour for stale reads; see [detour.stranded]. It
-// also sends its writes and all reads that need a leader to another server, as a client agent does.
+// also sends its writes, and its discovery reads that need a leader, to another server. Other reads
+// stay local in every mode. Otherwise a stale read could return an older value than a default read
+// before it.
 type detour struct {
 	*replica.Store
 	others *forward.Store
@@ -64,9 +68,7 @@ func (d *detour) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state
 
 // Read evaluates a query.
 func (d *detour) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	// The anti-entropy sync needs such reads. If they waited here for a leader, this server's check
-	// results would wait behind them.
-	if o.Mode != mvcc.Stale && d.stranded() {
+	if o.Mode != mvcc.Stale && d.stranded() && (state.Subscribable(q) || isSyncQuery(q)) {
 		return d.others.Read(ctx, o, q)
 	}
 	if o.Index == 0 {
@@ -82,6 +84,16 @@ func (d *detour) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 		}
 	}
 	return value, meta, err
+}
+
+// isSyncQuery reports whether the anti-entropy sync uses q. If such a query waited here for a
+// leader, this server's check results would wait behind it.
+func isSyncQuery(q any) bool {
+	switch q.(type) {
+	case *catalog.NodeServices, *health.NodeChecks:
+		return true
+	}
+	return false
 }
 
 // elsewhere returns another server's result or denial for a stale read while this server is

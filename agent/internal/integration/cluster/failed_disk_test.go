@@ -167,6 +167,23 @@ func TestDiscoveryAtServerWithFailedDisk(t *testing.T) {
 	})
 }
 
+// A stale read of a key never returns an older value than an earlier read at the same server.
+func TestKeysAtServerWithFailedDiskNeverGoBack(t *testing.T) {
+	forEachDiskFault(t, func(t *testing.T, breakDisk func(*disk)) {
+		c, disks := startWithDisks(t, 0)
+		other := c.Followers()[0]
+		other.Put(t, "/v1/kv/key", "old")
+		former := depose(t, c, disks, breakDisk)
+		other.Put(t, "/v1/kv/key", "new")
+
+		_, first, _ := former.Do(t.Context(), http.MethodGet, "/v1/kv/key?raw", nil) // may fail
+		_, second, err := former.Do(t.Context(), http.MethodGet, "/v1/kv/key?raw&stale", nil)
+		if err != nil || (first == "new" && second != "new") {
+			t.Errorf("a default read returned %q, and a later stale read %q, %v", first, second, err)
+		}
+	})
+}
+
 // Without another server to ask, a server answers from its own state without delay, and its errors
 // name its disk.
 func TestLastServerWithFailedDiskMakesNoDetour(t *testing.T) {
