@@ -57,6 +57,9 @@ func (l *Load) StartFollowers(seed uint64) {
 		}},
 	}
 	for _, what := range all {
+		// A fault can make all later writes fail. A blocking query for something that was never
+		// written would then rightly not return, and [Load.Followed] would report a missed change.
+		l.change(l.targets[0], what, "first")
 		for _, t := range l.targets {
 			f := &follower{load: l, target: t, what: what, index: "1", seen: map[uint64]bool{}}
 			l.followers = append(l.followers, f)
@@ -67,12 +70,7 @@ func (l *Load) StartFollowers(seed uint64) {
 	l.wg.Go(func() {
 		for i := 0; l.ctx.Err() == nil; i++ {
 			l.gate.enter()
-			ctx, cancel := context.WithTimeout(l.ctx, requestTimeout)
-			what := all[i%len(all)]
-			// A failed write needs no handling. These writes only provide changes for the clients
-			// that watch the key and the service, and the test checks what those clients see.
-			_, _, _ = l.request(ctx, l.targets[random.IntN(len(l.targets))], http.MethodPut, what.write, strings.NewReader(what.body(fmt.Sprint(i))), nil)
-			cancel()
+			l.change(l.targets[random.IntN(len(l.targets))], all[i%len(all)], fmt.Sprint(i))
 			l.gate.leave()
 			sleep(l.ctx, time.Duration(random.Int64N(int64(followPause))))
 		}
@@ -87,6 +85,14 @@ func sleep(ctx context.Context, d time.Duration) {
 	case <-ctx.Done():
 	case <-timer.C:
 	}
+}
+
+// change writes a value to the key or service that followers watch. A failed write needs no
+// handling, because the test only checks that the followers see the writes that succeeded.
+func (l *Load) change(t Target, what followed, value string) {
+	ctx, cancel := context.WithTimeout(l.ctx, requestTimeout)
+	defer cancel()
+	_, _, _ = l.request(ctx, t, http.MethodPut, what.write, strings.NewReader(what.body(value)), nil)
 }
 
 // run repeats the blocking query until the load is stopped.
