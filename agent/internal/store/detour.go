@@ -52,18 +52,26 @@ func (d *detour) outdated() bool { return d.Behind() != nil || d.stranded() }
 
 // Apply makes one attempt to execute a command.
 //
-// It chooses one route, and never tries the other route after a failure, because the command may
-// have taken effect. Only [Store.applyOnce] repeats a command. A repetition may take the other
-// route, but has the same ID, by which the leader recognizes it. On both routes, an attempt can no
-// longer overtake a later write once Apply has returned.
+// After a failure, it tries the other route only if the command has certainly had no effect.
+// Otherwise only [Store.applyOnce] repeats a command. A repetition may take the other route, but
+// has the same ID, by which the leader recognizes it. On both routes, an attempt can no longer
+// overtake a later write once Apply has returned.
 //
 // A command that only servers may send always takes the local route. Another server would reject
 // the command, because it cannot tell the detour from the request of a client agent.
 func (d *detour) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
-	if d.stranded() && !state.ServersOnly(cmd) {
+	if state.ServersOnly(cmd) {
+		return d.Store.Apply(ctx, o, cmd)
+	}
+	if d.stranded() {
 		return d.others.Apply(ctx, o, cmd)
 	}
-	return d.Store.Apply(ctx, o, cmd)
+	result, err := d.Store.Apply(ctx, o, cmd)
+	// The fault may have become known while the command was waiting for a leader.
+	if mvcc.CodeOf(err) == mvcc.NoLeader && d.stranded() {
+		return d.others.Apply(ctx, o, cmd)
+	}
+	return result, err
 }
 
 // Read evaluates a query.

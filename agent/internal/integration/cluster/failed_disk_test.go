@@ -220,6 +220,22 @@ func TestServersOnlyCommandsTakeNoDetour(t *testing.T) {
 	})
 }
 
+// The write already waits for a leader when its server finds that it cannot store the new term.
+func TestWaitingWriteTakesTheDetour(t *testing.T) {
+	forEachDiskFault(t, func(t *testing.T, breakDisk func(*disk)) {
+		c, disks := startWithDisks(t, 0)
+		former, others := c.Leader(), c.Followers()
+		c.Net.Part([]string{former.Name}, []string{others[0].Name, others[1].Name})
+		time.Sleep(2 * time.Second) // the former leader steps down
+		others[0].Put(t, "/v1/kv/probe", "")
+		breakDisk(disks[former.Name])
+		time.AfterFunc(time.Second, c.Net.Heal)
+		if status, body, err := former.Do(t.Context(), http.MethodPut, "/v1/kv/key?cas=0", nil); strings.TrimSpace(body) != "true" {
+			t.Errorf("got %d %q, %v", status, body, err)
+		}
+	})
+}
+
 // The fault finds the leader's own writes at every stage, and they are repeated through another
 // server. The writes are create-only, so they return false if they are executed twice.
 func TestDetourAppliesWritesOnce(t *testing.T) {
