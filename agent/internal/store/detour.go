@@ -23,9 +23,9 @@ import (
 // checks their token.
 //
 // A server whose disk has failed makes the same detour for stale reads; see [detour.stranded]. It
-// also sends its writes, and its discovery reads that need a leader, to another server. Other reads
-// stay local in every mode. Otherwise a stale read could return an older value than a default read
-// before it.
+// also sends its writes to another server, as well as the discovery queries and the queries of the
+// anti-entropy sync that need a leader. Other reads stay local in every mode, so that a stale read
+// of a key never returns an older value than a default read before it.
 type detour struct {
 	*replica.Store
 	others *forward.Store
