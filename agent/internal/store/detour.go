@@ -22,10 +22,10 @@ import (
 // Other stale reads stay local, so that their results never go back in time. Another server still
 // checks their token.
 //
-// A server whose disk has failed makes the same detour for stale reads; see [detour.stranded]. It
-// also sends its writes to another server, as well as the discovery queries and the queries of the
-// anti-entropy sync that need a leader. Other reads stay local in every mode, so that a stale read
-// of a key never returns an older value than a default read before it.
+// A server whose disk has failed makes the same detour; see [detour.stranded]. It also sends its
+// writes to another server, and it makes the detour for reads in every consistency mode. Reads that
+// [detour.covers] rejects stay local in every mode, so that a stale read of a key never returns an
+// older value than a default read before it.
 type detour struct {
 	*replica.Store
 	others *forward.Store
@@ -76,7 +76,7 @@ func (d *detour) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state
 
 // Read evaluates a query.
 func (d *detour) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if o.Mode != mvcc.Stale && d.stranded() && (state.Subscribable(q) || isSyncQuery(q)) {
+	if o.Mode != mvcc.Stale && d.stranded() && d.covers(q) {
 		return d.others.Read(ctx, o, q)
 	}
 	if o.Index == 0 {
@@ -94,14 +94,18 @@ func (d *detour) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	return value, meta, err
 }
 
-// isSyncQuery reports whether the anti-entropy sync uses q. If such a query waited here for a
-// leader, this server's check results would wait behind it.
-func isSyncQuery(q any) bool {
+// covers reports whether q may take the detour.
+//
+// While the disk has failed, that includes the queries for one node's instances and checks. The
+// anti-entropy sync and alias checks use those queries. Without the detour, this server's check
+// results would wait behind a sync that finds no leader, and an alias check would miss the failure
+// of its target.
+func (d *detour) covers(q any) bool {
 	switch q.(type) {
 	case *catalog.NodeServices, *health.NodeChecks:
-		return true
+		return d.stranded()
 	}
-	return false
+	return state.Subscribable(q)
 }
 
 // elsewhere returns another server's result or denial for a stale read while this server is
@@ -110,7 +114,7 @@ func (d *detour) elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) *read
 	if o.Mode != mvcc.Stale || !d.outdated() || d.Trusted() != nil {
 		return nil
 	}
-	if state.Subscribable(q) && !o.Past.Asked() {
+	if d.covers(q) && !o.Past.Asked() {
 		o.Index, o.Wait = 0, 0
 		return d.ask(ctx, o, q)
 	}

@@ -167,20 +167,53 @@ func TestDiscoveryAtServerWithFailedDisk(t *testing.T) {
 	})
 }
 
-// A stale read of a key never returns an older value than an earlier read at the same server.
-func TestKeysAtServerWithFailedDiskNeverGoBack(t *testing.T) {
+// Each kind of read takes the detour in all consistency modes or in none. Otherwise a stale read
+// would return an older result than a default read before it.
+func TestReadsAtServerWithFailedDiskDoNotGoBack(t *testing.T) {
 	forEachDiskFault(t, func(t *testing.T, breakDisk func(*disk)) {
 		c, disks := startWithDisks(t, 0)
 		other := c.Followers()[0]
-		other.Put(t, "/v1/kv/key", "old")
-		former := depose(t, c, disks, breakDisk)
-		other.Put(t, "/v1/kv/key", "new")
-
-		_, first, _ := former.Do(t.Context(), http.MethodGet, "/v1/kv/key?raw", nil) // may fail
-		_, second, err := former.Do(t.Context(), http.MethodGet, "/v1/kv/key?raw&stale", nil)
-		if err != nil || (first == "new" && second != "new") {
-			t.Errorf("a default read returned %q, and a later stale read %q, %v", first, second, err)
+		write := func(value string) {
+			other.Put(t, "/v1/kv/key", value)
+			other.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "host", "Address": "192.0.2.1",
+				"Service": {"Service": "web", "Tags": [%q]}, "Check": {"Name": "ping", "Output": %[1]q}}`, value))
 		}
+		write("earlier")
+		integration.AwaitSameState(t, c)
+		former := depose(t, c, disks, breakDisk)
+		write("later")
+		time.Sleep(time.Second) // the other follower applies the writes
+
+		for _, path := range []string{
+			"/v1/kv/key?raw", "/v1/health/service/web?", "/v1/catalog/service/web?", "/v1/health/checks/web?", "/v1/health/state/any?",
+			"/v1/health/node/host?", "/v1/catalog/node/host?", "/v1/catalog/node-services/host?", "/v1/catalog/services?",
+		} {
+			_, first, _ := former.Do(t.Context(), http.MethodGet, path, nil) // may fail
+			_, second, err := former.Do(t.Context(), http.MethodGet, path+"&stale", nil)
+			if err != nil || (strings.Contains(first, "later") && !strings.Contains(second, "later")) {
+				t.Errorf("%s: a default read returned %s, and a later stale read %s, %v", path, first, second, err)
+			}
+		}
+	})
+}
+
+// The alias check runs at the server with the failed disk, and follows an instance of another node.
+func TestAliasCheckAtServerWithFailedDisk(t *testing.T) {
+	forEachDiskFault(t, func(t *testing.T, breakDisk func(*disk)) {
+		c, disks := startWithDisks(t, 0)
+		other := c.Followers()[0]
+		registerWithTTL(t, c, other, "db")
+		c.Leader().Put(t, "/v1/agent/service/register", `{"Name": "web", "Check": {"AliasNode": "`+other.Name+`", "AliasService": "db"}}`)
+		awaitInstances(t, c, 5*time.Second, "web", 1)
+		depose(t, c, disks, breakDisk)
+		follow := func(limit time.Duration) {
+			t.Helper()
+			other.Put(t, "/v1/agent/check/fail/service:db", "")
+			awaitInstances(t, c, limit, "web", 0)
+			other.Put(t, "/v1/agent/check/pass/service:db", "")
+			awaitInstances(t, c, limit, "web", 1)
+		}
+		follow(5 * time.Second)
 	})
 }
 
