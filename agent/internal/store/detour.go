@@ -76,7 +76,7 @@ func (d *detour) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state
 
 // Read evaluates a query.
 func (d *detour) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if o.Mode != mvcc.Stale && d.stranded() && d.covers(q) {
+	if d.stranded() && d.needsLeader(o) && d.covers(q) {
 		return d.others.Read(ctx, o, q)
 	}
 	if o.Index == 0 {
@@ -92,6 +92,12 @@ func (d *detour) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 		}
 	}
 	return value, meta, err
+}
+
+// needsLeader reports whether this server would have to contact the leader to serve a read. That
+// includes a stale read if this server lags by more than the read allows.
+func (d *detour) needsLeader(o mvcc.ReadOptions) bool {
+	return o.Mode != mvcc.Stale || (o.MaxStale > 0 && d.Lag() > o.MaxStale)
 }
 
 // covers reports whether q may take the detour.

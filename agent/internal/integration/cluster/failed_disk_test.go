@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/health/check"
 )
 
 // diskFaults lists the ways in which a server's disk can stop working.
@@ -214,6 +215,10 @@ func TestAliasCheckAtServerWithFailedDisk(t *testing.T) {
 			awaitInstances(t, c, limit, "web", 1)
 		}
 		follow(5 * time.Second)
+		time.Sleep(2 * check.AliasMaxStale) // the server's own state becomes too old for the check
+		for range 3 {
+			follow(time.Second)
+		}
 	})
 }
 
