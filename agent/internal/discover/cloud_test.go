@@ -258,6 +258,61 @@ func TestAWSProfilesRevealNoSecret(t *testing.T) {
 
 // gceList returns a page with the JSON names of Google's description of the API. Each instance is
 // given as its zone, status, tag and address.
+// credentialService responds to every request with a status and a body, or not at all if the status
+// is zero.
+type credentialService struct {
+	status int
+	body   string
+	calls  int
+}
+
+func (s *credentialService) RoundTrip(*http.Request) (*http.Response, error) {
+	if s.calls++; s.status == 0 {
+		return nil, errors.New("no route")
+	}
+	return &http.Response{StatusCode: s.status, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(s.body))}, nil
+}
+
+// Only a refusal is blamed on the credentials. All requests must use the lookup's client, because
+// the library's own client has no timeout.
+func TestFailuresOfAWSCredentialServices(t *testing.T) {
+	const role, container = "AWS_ROLE_ARN=arn:aws:iam::123456789012:role/registry", "AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:1/"
+	failure := func(code string) string {
+		return "<ErrorResponse><Error><Code>" + code + "</Code><Message>hush</Message></Error></ErrorResponse>"
+	}
+	for name, c := range map[string]struct {
+		variable string
+		service  credentialService
+		want     string
+		kind     incident.Kind
+	}{
+		"STS refuses":             {role, credentialService{status: 403, body: failure("AccessDenied")}, "has refused to issue credentials (AccessDenied)", incident.CloudCredentials},
+		"STS is down":             {role, credentialService{status: 503, body: failure("ServiceUnavailable")}, "is unavailable (status 503)", ""},
+		"STS is unreachable":      {role, credentialService{}, "STS is unreachable", ""},
+		"endpoint is busy":        {container, credentialService{status: 429}, "is unavailable (status 429)", ""},
+		"endpoint is unreachable": {container, credentialService{}, "the container's credentials endpoint", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			isolateClouds(t)
+			variable, value, _ := strings.Cut(c.variable, "=")
+			t.Setenv(variable, value)
+			if c.variable == role {
+				token := filepath.Join(t.TempDir(), "token")
+				if err := os.WriteFile(token, []byte("hush"), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", token)
+			}
+			synctest.Test(t, func(t *testing.T) { // the library pauses between its attempts
+				_, err := lookUp(t.Context(), ec2Entry+" region=eu-north-1", &http.Client{Transport: &c.service})
+				if text := fmt.Sprint(err); !strings.Contains(text, c.want) || strings.Contains(text, "hush") || incident.Of(err) != c.kind || c.service.calls == 0 {
+					t.Errorf("got %v of the kind %q after %d requests; want %q of the kind %q", err, incident.Of(err), c.service.calls, c.want, c.kind)
+				}
+			})
+		})
+	}
+}
+
 func gceList(next string, instances ...string) string {
 	items := map[string]any{"zones/empty-a": map[string]any{"warning": map[string]string{"code": "NO_RESULTS_ON_PAGE"}}}
 	for _, in := range instances {
@@ -340,7 +395,7 @@ func TestGCERequests(t *testing.T) {
 	if _, err := (&fakeCloud{without: "key"}).lookUp(t, gceEntry); !incident.CloudCredentials.In(err) || !strings.Contains(err.Error(), "is rejected") {
 		t.Errorf("with a revoked key: %v", err)
 	}
-	if _, err := (&fakeCloud{without: "token service"}).lookUp(t, gceEntry); !strings.Contains(fmt.Sprint(err), "is unavailable (status 503)") {
+	if _, err := (&fakeCloud{without: "token service"}).lookUp(t, gceEntry); incident.CloudCredentials.In(err) || !strings.Contains(fmt.Sprint(err), "is unavailable (status 503)") {
 		t.Errorf("during an outage: %v", err)
 	}
 	if err := os.WriteFile(file, []byte(`{"installed": {"client_secret": "hush", "redirect_uris": ["http://localhost"]}}`), 0o600); err != nil {

@@ -22,6 +22,10 @@ import (
 
 const gceScope = "https://www.googleapis.com/auth/compute.readonly"
 
+// errNoGoogleToken is wrapped by the errors that an outage of the token service can cause. They are
+// not blamed on the credentials.
+var errNoGoogleToken = errors.New("cannot get a token")
+
 // googleAccount holds what a request to Compute Engine needs.
 type googleAccount struct {
 	project string
@@ -44,7 +48,9 @@ func openGoogleAccount(ctx context.Context, s settings, client *http.Client) (*g
 	} else {
 		err = a.logInAsInstance(ctx, instance)
 	}
-	if err != nil {
+	if errors.Is(err, errNoGoogleToken) {
+		return nil, err
+	} else if err != nil {
 		return nil, incident.CloudCredentials.Mark(err)
 	}
 	if s["project_name"] != "" {
@@ -118,11 +124,11 @@ func (a *googleAccount) logInWithFile(ctx context.Context, path string) error {
 	}
 	refused, ok := errors.AsType[*oauth2.RetrieveError](err)
 	if !ok {
-		return errors.New("cannot get a token with the Google credentials file: its key is invalid, or Google's token service is unreachable")
+		return fmt.Errorf("%w with the Google credentials file: its key is invalid, or Google's token service is unreachable", errNoGoogleToken)
 	}
 	status := refused.Response.StatusCode
-	if status == http.StatusTooManyRequests || status >= http.StatusInternalServerError {
-		return fmt.Errorf("cannot get a token, because Google's token service is unavailable (status %d)", status)
+	if isUnavailable(status) {
+		return fmt.Errorf("%w, because Google's token service is unavailable (status %d)", errNoGoogleToken, status)
 	}
 	return fmt.Errorf("the key in the credentials file is rejected; check the key and this host's clock (%s)", errorCode(status, refused.ErrorCode))
 }
