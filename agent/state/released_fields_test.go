@@ -104,7 +104,7 @@ func visitFields(typ reflect.Type, path string, outer []reflect.Type, visit func
 	default:
 		for field := range typ.Fields() {
 			name, _, _ := strings.Cut(field.Tag.Get("codec"), ",")
-			if name == "-" || !field.IsExported() {
+			if name == "-" || (!field.IsExported() && !field.Anonymous) { // an embedded type need not be exported
 				continue
 			}
 			if name == "" && !field.Anonymous { // the fields of an embedded struct are inlined
