@@ -45,6 +45,9 @@ func (l *lentListener) Accept() (net.Conn, error) {
 	return a.conn, a.err
 }
 
+// The HTTP server finds this method by a type assertion.
+var _ interface{ StopAccepting() } = (*lentListener)(nil)
+
 // StopAccepting stops new connections. It calls the method of the same name if the wrapped listener
 // has one, as TLS listeners do, and otherwise closes the listener.
 func (l *lentListener) StopAccepting() {

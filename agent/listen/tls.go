@@ -84,6 +84,9 @@ func (l *tlsListener) Close() error {
 	return err
 }
 
+// The HTTP and DNS servers find this method by a type assertion.
+var _ interface{ StopAccepting() } = (*tlsListener)(nil)
+
 // StopAccepting closes the socket, but lets the handshakes in progress finish for a short time. Accept returns
 // their connections, and then [net.ErrClosed].
 func (l *tlsListener) StopAccepting() {

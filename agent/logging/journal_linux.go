@@ -23,6 +23,8 @@ func WithPriorities(w io.Writer) io.Writer {
 
 type journal struct{ io.Writer }
 
+var _ levelWriter = journal{}
+
 // WriteLevel prefixes a message with its syslog priority, which the journal removes.
 func (j journal) WriteLevel(level slog.Level, b []byte) (int, error) {
 	prefix := "<7>"

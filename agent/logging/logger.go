@@ -44,6 +44,9 @@ type levelWriter interface {
 	WriteLevel(level slog.Level, b []byte) (int, error)
 }
 
+// A writer whose method did not match would silently lose the levels of its messages.
+var _ = []levelWriter{(*lockedWriter)(nil), tee(nil), (*Queue)(nil), (*Syslog)(nil)}
+
 // needsLock reports whether concurrent writes to a destination must take turns. A queue orders its
 // lines by itself. Behind a lock, the waits of its callers would add up.
 func needsLock(destination io.Writer) bool {
