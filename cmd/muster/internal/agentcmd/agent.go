@@ -145,24 +145,25 @@ func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*l
 	})
 	if err != nil {
 		if _, away := errors.AsType[*datadir.AwayError](err); away {
-			logRepeatedly(logger, err, signals)
+			err = logRepeatedly(logger, err, signals)
 		}
 		return nil, errors.Join(err, closeLogs())
 	}
 	return &lifecycle{agent: created, config: cfg, signals: signals, logger: logger, errors: streams.Err, close: closeLogs, signalStatus: status}, nil
 }
 
-// logRepeatedly logs a startup error rejoinErrorRepeats times, with a pause after each. It returns
-// early if a shutdown signal arrives.
-func logRepeatedly(logger *slog.Logger, err error, signals <-chan os.Signal) {
+// logRepeatedly logs a startup error rejoinErrorRepeats times, with a pause after each, and then
+// returns that error. If a shutdown signal arrives, it returns early, and adds errSignaled.
+func logRepeatedly(logger *slog.Logger, err error, signals <-chan os.Signal) error {
 	pause := time.NewTicker(rejoinErrorInterval)
 	defer pause.Stop()
 	for range rejoinErrorRepeats {
 		logger.Error(err.Error())
 		if !waitForTick(pause.C, signals) {
-			return
+			return errors.Join(err, errSignaled)
 		}
 	}
+	return err
 }
 
 // waitForTick waits for a tick. It returns false if a shutdown signal arrives first.
@@ -205,7 +206,7 @@ func (r *agentRunner) load() (*config.Config, error) {
 // failStart prints the error that has prevented the start, and returns the exit status.
 func failStart(w io.Writer, err error) error {
 	briefly(func() { printStartError(w, err) })
-	if status, _ := signalStatus(); status != 0 && errors.Is(err, errStartAbandoned) {
+	if status, _ := signalStatus(); status != 0 && errors.Is(err, errSignaled) {
 		return cli.ExitStatus(status)
 	}
 	return cli.ExitStatus(cli.ExitFailed)

@@ -5,6 +5,7 @@ package agentcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 )
@@ -22,7 +23,11 @@ func briefly(f func()) {
 	}
 }
 
-var errStartAbandoned = fmt.Errorf("stopped by a signal, because the agent had still not started %v later", stopTimeout)
+var (
+	// errSignaled is wrapped by the error of every start that a shutdown signal has ended.
+	errSignaled       = errors.New("stopped by a signal")
+	errStartAbandoned = fmt.Errorf("%w, because the agent had still not started %v later", errSignaled, stopTimeout)
+)
 
 // unlessStopped calls a step of the agent's start, and returns its result. signaled must end when a
 // shutdown signal arrives. The step then has stopTimeout to finish, after which unlessStopped

@@ -66,8 +66,12 @@ func awaitSyslog(facility string, signals <-chan os.Signal, open func(string) (l
 		if err == nil {
 			return log, nil
 		}
-		if try == syslogTries || !waitForTick(pause.C, signals) {
-			return nil, fmt.Errorf("cannot write to syslog (see enable_syslog), tried %d times: %w", try, err)
+		err = fmt.Errorf("cannot write to syslog (see enable_syslog), tried %d times: %w", try, err)
+		if try == syslogTries {
+			return nil, err
+		}
+		if !waitForTick(pause.C, signals) {
+			return nil, errors.Join(err, errSignaled)
 		}
 	}
 }

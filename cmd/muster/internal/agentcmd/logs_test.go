@@ -83,6 +83,9 @@ func TestSyslogMayComeLater(t *testing.T) {
 				if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) || (log == nil) == (err == nil) {
 					t.Errorf("%v, %v", log, err)
 				}
+				if errors.Is(err, errSignaled) != (c.told > 0) {
+					t.Errorf("got the error %v, which must say whether a signal has ended the wait", err)
+				}
 				if tries != c.tries || time.Since(began) != c.took {
 					t.Errorf("%d tries in %v, want %d in %v", tries, time.Since(began), c.tries, c.took)
 				}

@@ -33,7 +33,11 @@ func TestWhyAServerDoesNotComeBackIsRepeated(t *testing.T) {
 				}()
 				var log strings.Builder
 				began := time.Now()
-				logRepeatedly(slog.New(slog.NewTextHandler(&log, nil)), errors.New("it was away"), signals)
+				away := errors.New("it was away")
+				err := logRepeatedly(slog.New(slog.NewTextHandler(&log, nil)), away, signals)
+				if !errors.Is(err, away) || errors.Is(err, errSignaled) != (c.signals != nil) {
+					t.Errorf("got the error %v", err)
+				}
 				if n := strings.Count(log.String(), "it was away"); n != c.lines || time.Since(began) != c.took {
 					t.Errorf("%d lines in %v, want %d in %v", n, time.Since(began), c.lines, c.took)
 				}
