@@ -113,17 +113,29 @@ func (l *lifecycle) run() int {
 				briefly(l.signaled)
 			}
 			close(reloads)
-			if errors.Is(l.await(reloadsEnded, fileTimeout), errSecondSignal) {
-				return cmp.Or(l.signalStatus, cli.ExitFailed)
-			}
-			if l.leavesOn(received) {
-				l.logger.Info(phraseLeaving, "signal", received.String())
-				return cmp.Or(l.signalStatus, l.leave(stop, stopped))
-			}
-			l.logger.Info(phraseNoLeave, "signal", received.String())
-			return cmp.Or(l.signalStatus, l.stop(stop, stopped))
+			hurried := errors.Is(l.await(reloadsEnded, fileTimeout), errSecondSignal)
+			return cmp.Or(l.signalStatus, l.shutDown(received, hurried, stop, stopped))
 		}
 	}
+}
+
+// shutDown ends the agent after the signal received, and returns the exit code. hurried says that a
+// second signal has already arrived, so that shutDown must not wait for anything.
+func (l *lifecycle) shutDown(received os.Signal, hurried bool, stop context.CancelFunc, stopped <-chan error) int {
+	if l.leavesOn(received) {
+		l.logger.Info(phraseLeaving, "signal", received.String())
+		if hurried {
+			l.logger.Error("Did not leave gracefully", "error", errSecondSignal)
+			return cli.ExitFailed
+		}
+		return l.leave(stop, stopped)
+	}
+	l.logger.Info(phraseNoLeave, "signal", received.String())
+	if hurried {
+		l.agent.AnnounceStop() // or the servers would take the stop for a crash
+		return cli.ExitFailed
+	}
+	return l.stop(stop, stopped)
 }
 
 // dump writes the metrics to standard error whenever l.dumps requests it, until ctx is canceled.

@@ -141,6 +141,8 @@ func TestLifecycle(t *testing.T) {
 			signals: append(slices.Repeat([]sent{{syscall.SIGHUP, time.Second}}, 20), sent{syscall.SIGTERM, 0}), took: 20*time.Second + fileTimeout},
 		{name: "second signal during a reload that hangs", config: client, hangReload: true, reloads: 1, unannounced: true,
 			signals: []sent{{syscall.SIGHUP, 0}, {syscall.SIGTERM, time.Second}, {syscall.SIGTERM, time.Second}}, code: 1, took: 2 * time.Second},
+		{name: "second signal before a server has announced its stop", config: server, hangReload: true, reloads: 1, inTheLog: phraseNoLeave,
+			signals: []sent{{syscall.SIGHUP, 0}, {syscall.SIGTERM, time.Second}, {os.Interrupt, 0}}, code: 1, took: time.Second},
 
 		{name: "agent that left on request", config: server,
 			agent: fakeAgent{runFunc: func(context.Context) error { return nil }}, code: 0},
