@@ -176,6 +176,16 @@ func newAutopilotServer(s ServerHealth) autopilotServer {
 	}
 }
 
+// autopilotReport is the response of GET /v1/operator/autopilot/state.
+type autopilotReport struct {
+	Healthy                    bool
+	FailureTolerance           int
+	OptimisticFailureTolerance int
+	Servers                    map[string]autopilotServer
+	Leader                     string
+	Voters                     []string
+}
+
 // autopilotState returns the health of the servers, keyed by server ID.
 func autopilotState(c *call) (any, error) {
 	o, err := c.nonBlockingOptions()
@@ -197,12 +207,5 @@ func autopilotState(c *call) (any, error) {
 			leader = s.ID
 		}
 	}
-	return struct {
-		Healthy                    bool
-		FailureTolerance           int
-		OptimisticFailureTolerance int
-		Servers                    map[string]autopilotServer
-		Leader                     string
-		Voters                     []string
-	}{state.Healthy, state.FailureTolerance, state.OptimisticFailureTolerance, servers, leader, voters}, nil
+	return autopilotReport{state.Healthy, state.FailureTolerance, state.OptimisticFailureTolerance, servers, leader, voters}, nil
 }
