@@ -3,14 +3,15 @@ package store
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -30,7 +31,8 @@ type detour struct {
 	*replica.Store
 	others *forward.Store
 	acls   bool
-	failed atomic.Pointer[time.Time] // when the other servers last timed out
+	life   context.Context // ends when the agent stops
+	paused atomic.Bool     // see [detour.pause]
 }
 
 // readResult holds the return values of a read.
@@ -135,7 +137,7 @@ func (d *detour) elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) *read
 // ask sends a query to another server. It returns the response if that is a denial, or is more
 // recent than this server's state. Otherwise it returns nil.
 func (d *detour) ask(ctx context.Context, o mvcc.ReadOptions, q any) *readResult {
-	if failed := d.failed.Load(); ctx.Err() != nil || (failed != nil && time.Since(*failed) < detourPause) {
+	if ctx.Err() != nil || d.paused.Load() {
 		return nil
 	}
 	limited, cancel := context.WithTimeout(ctx, detourTimeout)
@@ -145,7 +147,28 @@ func (d *detour) ask(ctx context.Context, o mvcc.ReadOptions, q any) *readResult
 		return &readResult{value, meta, err}
 	}
 	if limited.Err() != nil && ctx.Err() == nil {
-		d.failed.Store(new(time.Now()))
+		d.pause()
 	}
 	return nil
+}
+
+// pause suspends the detour of stale reads after a read has timed out at the other servers. It
+// probes those servers in the background, and resumes the detour once one responds or this server
+// is up to date. If the clients' own reads served as probes, some DNS queries would wait for the
+// timeout for as long as the outage lasts.
+//
+// The probe is not the read that has timed out, because that read may be slow at healthy servers.
+func (d *detour) pause() {
+	if !d.paused.CompareAndSwap(false, true) {
+		return
+	}
+	go func() {
+		defer d.paused.Store(false)
+		for timedOut := true; timedOut && backoff.Sleep(d.life, detourPause) && d.outdated(); {
+			limited, cancel := context.WithTimeout(d.life, detourTimeout)
+			_, _, _ = d.others.Read(limited, mvcc.ReadOptions{Mode: mvcc.Stale}, &kv.Get{}) // a denial is a response too
+			timedOut = limited.Err() != nil
+			cancel()
+		}
+	}()
 }

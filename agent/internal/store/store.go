@@ -72,7 +72,7 @@ func New(ctx context.Context, c Config) *Store {
 		c.Remote.Admit = s.rejectRecovery
 	}
 	if c.Replica != nil {
-		s.detour = &detour{Store: c.Replica, others: c.Forward, acls: c.Tokens != nil}
+		s.detour = &detour{Store: c.Replica, life: ctx, others: c.Forward, acls: c.Tokens != nil}
 		s.backend, s.cached, s.discovery = s.detour, s, forward.Settled{From: s, Servers: c.Forward}
 		if c.Tokens != nil {
 			s.access = access.Server(c.Node, c.Tokens.Recovery, s, c.Replica.View, c.Rights)

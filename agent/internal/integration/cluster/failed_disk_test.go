@@ -245,6 +245,43 @@ func TestLastServerWithFailedDiskMakesNoDetour(t *testing.T) {
 	})
 }
 
+// Gossip lists the other servers as alive, because the client agents reach all servers. The detour
+// times out once, and must not delay further queries until the other servers respond again.
+func TestCutOffServerWithFailedDiskAnswersAtOnce(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c, disks := startWithDisks(t, 2)
+		leader, stranded, other := c.Leader(), c.Followers()[0], c.Followers()[1]
+		registerWithTTL(t, c, leader, "web")
+		disks[stranded.Name].fail()
+		leader.Put(t, "/v1/kv/probe", "")
+		time.Sleep(10 * time.Second)
+
+		c.Net.Part([]string{stranded.Name}, []string{leader.Name, other.Name})
+		slow := 0
+		for range 400 {
+			began := time.Now()
+			if got := integration.Lookup(t, stranded, "web.service.consul.").Answer; len(got) != 1 {
+				t.Fatalf("the answer is %v", got)
+			}
+			if time.Since(began) > 100*time.Millisecond {
+				slow++
+			}
+			time.Sleep(250 * time.Millisecond)
+		}
+		if slow > 1 {
+			t.Errorf("%d queries have waited, want at most the first", slow)
+		}
+
+		// The detour resumes by itself, so that even the first query after a while is up to date.
+		leader.Put(t, "/v1/agent/check/fail/service:web", "")
+		c.Net.Heal()
+		time.Sleep(30 * time.Second)
+		if got := integration.Lookup(t, stranded, "web.service.consul.").Answer; len(got) != 0 {
+			t.Errorf("after the partition, the answer is %v", got)
+		}
+	})
+}
+
 // Another server would deny an etcd write that took the detour, and the client would give up
 // instead of trying another server.
 func TestServersOnlyCommandsTakeNoDetour(t *testing.T) {
