@@ -189,7 +189,13 @@ func TestCheckFollowsItsPort(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := startPortStory(t, c.d, 1)
-				for second := range 40 { // no regular run comes that soon
+				// The scenario must end before a regular run. Such a run comes at a random time, but
+				// at least minSpreadWait after the previous run.
+				seconds := int(minSpreadWait.Seconds())
+				if c.runs != "" {
+					seconds += 10 // all these cases have a run in second 10 or later
+				}
+				for second := range seconds {
 					s.at(float64(second), c.steps[second])
 				}
 				runs, statuses := strings.Join(s.results().runs[1:], " "), strings.Join(s.results().statuses[1:], ", ")
