@@ -229,8 +229,10 @@ func (s *mixedService) judge(r *rand.Rand, require func(holds bool, rule string)
 		for j, other := range s.instances {
 			if y := shares[other.ID]; x.Fraction > 0 && y.Fraction > 0 && s.policy.Match(&in) == s.policy.Match(&other) && !s.policy.PreferZone &&
 				s.statuses[i] == Passing && s.statuses[j] == Passing && !slices.Contains(in.Tags, "blue") {
-				require(math.Abs(x.Fraction/(x.Fraction+y.Fraction)-float64(in.Weights.Passing)/float64(in.Weights.Passing+other.Weights.Passing)) < 10*tolerance,
-					ruleWeights)
+				// Scaled weights are integers, so even a tiny share can be off by one unit of weight.
+				both := x.Fraction + y.Fraction
+				want := both * float64(in.Weights.Passing) / float64(in.Weights.Passing+other.Weights.Passing)
+				require(math.Abs(x.Fraction-want) < max(both*10*tolerance, 1.0/largestScaledWeight), ruleWeights)
 			}
 		}
 	}
