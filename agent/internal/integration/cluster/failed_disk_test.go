@@ -185,11 +185,13 @@ func TestReadsAtServerWithFailedDiskDoNotGoBack(t *testing.T) {
 		write("later")
 		time.Sleep(time.Second) // the other follower applies the writes
 
-		for _, path := range []string{
-			"/v1/kv/key?raw", "/v1/health/service/web?", "/v1/catalog/service/web?", "/v1/health/checks/web?", "/v1/health/state/any?",
-			"/v1/health/node/host?", "/v1/catalog/node/host?", "/v1/catalog/node-services/host?", "/v1/catalog/services?",
-		} {
-			_, first, _ := former.Do(t.Context(), http.MethodGet, path, nil) // may fail
+		detoured := []string{"/v1/health/service/web?", "/v1/health/node/host?", "/v1/catalog/node/host?", "/v1/catalog/node-services/host?"}
+		others := []string{"/v1/kv/key?raw", "/v1/catalog/service/web?", "/v1/health/checks/web?", "/v1/health/state/any?", "/v1/catalog/services?"}
+		for _, path := range slices.Concat(detoured, others) {
+			_, first, err := former.Do(t.Context(), http.MethodGet, path, nil) // fails without the detour
+			if slices.Contains(detoured, path) && !strings.Contains(first, "later") {
+				t.Errorf("%s: a default read returned %s, %v", path, first, err)
+			}
 			_, second, err := former.Do(t.Context(), http.MethodGet, path+"&stale", nil)
 			if err != nil || (strings.Contains(first, "later") && !strings.Contains(second, "later")) {
 				t.Errorf("%s: a default read returned %s, and a later stale read %s, %v", path, first, second, err)
@@ -245,8 +247,8 @@ func TestLastServerWithFailedDiskMakesNoDetour(t *testing.T) {
 	})
 }
 
-// Gossip lists the other servers as alive, because the client agents reach all servers. The detour
-// times out once, and must not delay further queries until the other servers respond again.
+// Gossip lists the other servers as alive, because the client agents reach all servers. The first
+// query waits for the detour's timeout. No later query may wait while the partition lasts.
 func TestCutOffServerWithFailedDiskAnswersAtOnce(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c, disks := startWithDisks(t, 2)
@@ -254,7 +256,7 @@ func TestCutOffServerWithFailedDiskAnswersAtOnce(t *testing.T) {
 		registerWithTTL(t, c, leader, "web")
 		disks[stranded.Name].fail()
 		leader.Put(t, "/v1/kv/probe", "")
-		time.Sleep(10 * time.Second)
+		time.Sleep(10 * time.Second) // the server falls behind
 
 		c.Net.Part([]string{stranded.Name}, []string{leader.Name, other.Name})
 		slow := 0
