@@ -256,8 +256,6 @@ func TestAWSProfilesRevealNoSecret(t *testing.T) {
 	}
 }
 
-// gceList returns a page with the JSON names of Google's description of the API. Each instance is
-// given as its zone, status, tag and address.
 // credentialService responds to every request with a status and a body, or not at all if the status
 // is zero.
 type credentialService struct {
@@ -313,6 +311,8 @@ func TestFailuresOfAWSCredentialServices(t *testing.T) {
 	}
 }
 
+// gceList returns a page with the JSON names of Google's description of the API. Each instance is
+// given as its zone, status, tag and address.
 func gceList(next string, instances ...string) string {
 	items := map[string]any{"zones/empty-a": map[string]any{"warning": map[string]string{"code": "NO_RESULTS_ON_PAGE"}}}
 	for _, in := range instances {

@@ -104,10 +104,10 @@ func (d *detour) needsLeader(o mvcc.ReadOptions) bool {
 
 // covers reports whether q may take the detour.
 //
-// While the disk has failed, that includes the queries for one node's instances and checks. The
-// anti-entropy sync and alias checks use those queries. Without the detour, this server's check
-// results would wait behind a sync that finds no leader, and an alias check would miss the failure
-// of its target.
+// Discovery queries always may. The queries for one node's instances and checks may only while the
+// disk has failed. The anti-entropy sync and alias checks use those queries. Without the detour,
+// this server's check results would wait behind a sync that finds no leader, and an alias check
+// would miss the failure of its target.
 func (d *detour) covers(q any) bool {
 	switch q.(type) {
 	case *catalog.NodeServices, *health.NodeChecks:
