@@ -88,8 +88,9 @@ func valueOf(m mvcc.Mode) []string {
 }
 
 // setContact sets the response headers that say how up to date a result is, such as
-// X-Consul-Lastcontact.
+// X-Consul-Lastcontact. It also keeps m.Pin until the request ends.
 func (c *call) setContact(m mvcc.Meta) {
+	c.pin = m.Pin
 	header := c.w.Header()
 	header["X-Consul-Knownleader"] = valueFalse
 	if m.KnownLeader {

@@ -64,6 +64,7 @@ func (w *watchSet) changes(ctx context.Context, store Reader, o mvcc.ReadOptions
 		q.Of = append(q.Of, fallback)
 	}
 	all, meta, err := Read[*health.Changed](ctx, store, o, q)
+	meta.Pin = nil // a stream keeps meta, and can outlast the result by days
 	if err != nil || len(w.fallbacks) == 0 {
 		return all, meta, err
 	}

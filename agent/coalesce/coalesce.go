@@ -14,6 +14,10 @@ const (
 	// off because a request to another process costs each side about as much as serving one caller.
 	gatherTime  = time.Millisecond
 	maxGathered = 32
+	// abandonTime is how long a shared request continues after all of its callers have given up. In
+	// that time, the request can still find out that its server has failed, which helps later callers.
+	// After that time it is canceled, because later callers must wait until it has ended.
+	abandonTime = 3 * time.Second
 )
 
 // Group lets concurrent callers share the result of one call to Ask. Set Ask before use.
@@ -43,6 +47,17 @@ type batch[T any] struct {
 	joined  int
 	awaited int           // number of callers to wait for before calling Ask
 	full    chan struct{} // closed when joined reaches awaited; may be nil
+
+	left   int                // number of callers that have given up
+	cancel context.CancelFunc // cancels the call to Ask; nil until that call starts
+}
+
+// cancelIfAbandoned schedules the end of a running call to Ask for which no caller waits anymore.
+// The caller must hold the Group's mu.
+func (b *batch[T]) cancelIfAbandoned() {
+	if b.cancel != nil && b.left == b.joined {
+		time.AfterFunc(abandonTime, b.cancel)
+	}
 }
 
 // Do returns the result of a call to Ask that starts after Do was called.
@@ -71,6 +86,10 @@ func (g *Group[T]) Do(ctx context.Context) (T, error) {
 	case <-mine.done:
 		return mine.value, mine.err
 	case <-ctx.Done():
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		mine.left++
+		mine.cancelIfAbandoned()
 		var none T
 		return none, ctx.Err()
 	}
@@ -100,15 +119,12 @@ func (g *Group[T]) endAlone() {
 func (g *Group[T]) run() {
 	for {
 		g.gather()
-		g.mu.Lock()
-		now := g.next
-		g.next = nil
-		g.running = now != nil
-		g.mu.Unlock()
+		ctx, now := g.start()
 		if now == nil {
 			return
 		}
-		now.value, now.err = g.Ask(context.Background())
+		now.value, now.err = g.Ask(ctx)
+		now.cancel()
 		g.mu.Lock()
 		g.expected, g.ended = now.joined, time.Now()
 		if g.next != nil {
@@ -117,6 +133,20 @@ func (g *Group[T]) run() {
 		g.mu.Unlock()
 		close(now.done)
 	}
+}
+
+// start closes the next batch to further callers, and returns it with the context for its call to
+// Ask. The batch is nil if no caller has arrived.
+func (g *Group[T]) start() (ctx context.Context, b *batch[T]) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	b, g.next = g.next, nil
+	g.running = b != nil
+	if b != nil {
+		ctx, b.cancel = context.WithCancel(context.Background())
+		b.cancelIfAbandoned()
+	}
+	return ctx, b
 }
 
 // gather waits up to gatherTime for the expected number of callers to join the next batch.

@@ -3,6 +3,7 @@ package forward
 import (
 	"context"
 	"errors"
+	"io"
 
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/subscription"
@@ -46,11 +47,32 @@ func (s *Store) fetchDifferences(ctx context.Context, r rpc.QueryRequest, q any,
 	case reply.Same && had != nil:
 		return answer{had.value, reply.Meta}, nil
 	}
-	return s.keepResponse(q, r, reply, func() (*response, int, error) {
-		result, value, err := subscription.PatchList(base, q, reply.Body)
+	return s.keepResponse(q, r, &reply, func() (*response, int, error) {
+		patched, err := patch(base, q, &reply)
 		if err != nil {
 			return nil, 0, errNoDifferences
 		}
-		return &response{value: value, base: result}, result.Memory(), nil
+		return &patched, patched.base.Memory(), nil
 	})
+}
+
+// patch applies the differences in a reply to base, which is a result of q or nil. Like [Decode], it
+// may return a shared result, and may set [mvcc.Meta.Pin] in the reply.
+func patch(base *subscription.Result, q any, reply *rpc.Reply) (response, error) {
+	apply := func(body []byte) (response, error) {
+		result, value, err := subscription.PatchList(base, q, body)
+		return response{value: value, base: result}, err
+	}
+	if reply.Large == nil {
+		return apply(reply.Body)
+	}
+	reply.Meta.Pin = reply.Large
+	shared, err := reply.Large.Decode(func(r io.Reader) (any, error) {
+		body := make([]byte, reply.Size())
+		if _, err := io.ReadFull(r, body); err != nil {
+			return response{}, err
+		}
+		return apply(body)
+	})
+	return shared.(response), err
 }

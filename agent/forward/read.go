@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"io"
 	"math"
 	"slices"
 	"strings"
@@ -82,7 +83,7 @@ func (s *Store) group(o mvcc.ReadOptions, query []byte) *coalesce.Group[answer] 
 
 // fetch sends a query to the servers, along with the version of the cached response, if any.
 func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []byte) (answer, error) {
-	r := rpc.QueryRequest{From: s.ID, Token: o.Token, Options: o, Short: o.Index == 0, Query: query}
+	r := rpc.QueryRequest{From: s.ID, Token: o.Token, Options: o, Short: o.Index == 0, Sharing: rpc.ShareDecoded, Query: query}
 	var had *response
 	keep := state.ClientCacheable(q) && !o.Past.Asked()
 	if keep {
@@ -106,13 +107,23 @@ func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	case reply.Same:
 		return answer{had.value, reply.Meta}, nil
 	case !keep:
-		value, err := state.DecodeAnswer(q, reply.Body)
+		value, err := Decode(q, &reply)
 		return answer{value, reply.Meta}, err
 	}
-	return s.keepResponse(q, r, reply, func() (*response, int, error) {
-		value, err := state.DecodeAnswer(q, reply.Body)
-		return &response{value: value}, decodedFactor * len(reply.Body), err
+	return s.keepResponse(q, r, &reply, func() (*response, int, error) {
+		value, err := Decode(q, &reply)
+		return &response{value: value}, decodedFactor * reply.Size(), err
 	})
+}
+
+// Decode decodes the reply to the query q. The result may be shared, and must not be modified. If it
+// is shared, Decode sets [mvcc.Meta.Pin] in the reply.
+func Decode(q any, reply *rpc.Reply) (any, error) {
+	if reply.Large == nil {
+		return state.DecodeAnswer(q, reply.Body)
+	}
+	reply.Meta.Pin = reply.Large
+	return reply.Large.Decode(func(body io.Reader) (any, error) { return state.ReadAnswer(q, body, reply.Size()) })
 }
 
 // Elsewhere sends a point-in-time read to each of the other servers in turn, until one of them has
@@ -122,12 +133,12 @@ func (s *Store) Elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 	if err != nil {
 		return nil, mvcc.Meta{}, err
 	}
-	r := rpc.QueryRequest{From: s.ID, Token: o.Token, Forwarded: true, Options: o, Short: true, Query: query}
+	r := rpc.QueryRequest{From: s.ID, Token: o.Token, Forwarded: true, Options: o, Short: true, Sharing: rpc.ShareDecoded, Query: query}
 	err = errNoServer
 	for _, id := range s.Servers.List() {
 		var reply rpc.Reply
 		if reply, err = s.askOne(ctx, id, r); err == nil {
-			value, err := state.DecodeAnswer(q, reply.Body)
+			value, err := Decode(q, &reply)
 			return value, reply.Meta, err
 		}
 	}
@@ -151,7 +162,9 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 		Hold: s.holdTimeout, GiveUp: s.None,
 		Try: func(string) (retry bool, err error) {
 			r.Options.Wait, asked = max(0, time.Until(end)), s.Servers.List()
-			if reply, err = s.askAny(ctx, asked, r); err != nil && ctx.Err() != nil {
+			attempt := r
+			attempt.Hedge = new(rpc.Hedge)
+			if reply, err = s.askAny(ctx, asked, attempt); err != nil && ctx.Err() != nil {
 				return false, ctx.Err()
 			}
 			return method.Read.Retry(err), err
@@ -238,8 +251,8 @@ func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest
 
 // askOne sends a request to one server and reports the outcome to the router.
 func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.Reply, error) {
-	limited, cancel := context.WithTimeout(ctx, s.attemptTimeout(r.Options))
-	defer cancel()
+	limited, idle := rpc.NewIdleTimer(ctx, s.attemptTimeout(r.Options))
+	r.Progress = idle.Restart
 	var reply rpc.Reply
 	keep := func(got rpc.Reply) error {
 		reply = got
@@ -253,6 +266,7 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 		r.Options.Wait = max(0, r.Options.Wait-time.Since(began))
 		err = s.Calls.Query(limited, id, &r, keep)
 	}
+	err = idle.Stop(err)
 	if denial, ok := errors.AsType[*rpc.Denial](err); ok {
 		reply.Meta, err = denial.Meta, denial.Err
 	}
@@ -267,7 +281,8 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 	return reply, err
 }
 
-// attemptTimeout returns the timeout for sending a read to one server.
+// attemptTimeout returns how long a read waits for the start of one server's response, and for each
+// further part of that response.
 func (s *Store) attemptTimeout(o mvcc.ReadOptions) time.Duration {
 	limit := o.Wait + s.Hold + callGrace
 	if timeout := time.Duration(s.timeout.Load()); timeout > 0 {

@@ -48,9 +48,9 @@ func (s *Store) lastResponse(q any, query []byte, token string) *response {
 }
 
 // keepResponse decodes a reply, caches the response and returns its result. decode returns the
-// response and its size in bytes. If concurrent callers have replies with the same stamp, only one
-// of the replies is decoded.
-func (s *Store) keepResponse(q any, r rpc.QueryRequest, reply rpc.Reply, decode func() (*response, int, error)) (answer, error) {
+// response and its size in bytes, and may update reply.Meta. If concurrent callers have replies with
+// the same stamp, only one of the replies is decoded.
+func (s *Store) keepResponse(q any, r rpc.QueryRequest, reply *rpc.Reply, decode func() (*response, int, error)) (answer, error) {
 	key := responseKey{sha256.Sum256(r.Query), sha256.Sum256([]byte(r.Token))}
 	if !reply.Meta.Filtered {
 		s.cacheOf(q).Delete(key)

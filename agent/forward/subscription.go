@@ -6,9 +6,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-sd/muster/agent/internal/subscription"
+	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -22,6 +24,10 @@ type subscriber struct {
 	// wake signals that there is a request to send to the server.
 	wake  chan struct{}
 	renew chan struct{}
+	// arrivals counts the messages that have arrived in the subscription. requestTimer is the timeout
+	// of the request that is being sent to the server, or nil.
+	arrivals     atomic.Uint64
+	requestTimer atomic.Pointer[rpc.IdleTimer]
 
 	mu       sync.Mutex
 	byKey    map[memberKey]*member
@@ -172,8 +178,9 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 	began, revisions, lags := time.Now(), m.delivered, b.lags
 	timer := time.NewTimer(o.Wait)
 	defer timer.Stop()
-	var serial uint64 // serial of the request that confirms the result
-	var known any     // the result as of the caller's index
+	var serial uint64   // serial of the request that confirms the result
+	var arrivals uint64 // b.arrivals when the timer for the confirmation was started
+	var known any       // the result as of the caller's index
 	for {
 		news := m.current && m.event.Changed > o.Index && !state.Unchanged(m.q, known, m.result.Value)
 		if m.current && !news && m.event.Changed >= o.Index {
@@ -218,14 +225,19 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 		switch {
 		case ctx.Err() != nil:
 			return answer{}, ctx.Err()
-		case expired && serial > 0:
-			return answer{}, b.store.None(context.DeadlineExceeded)
-		case expired:
+		case !expired:
+			continue
+		case serial == 0:
 			serial = b.sent + 1
 			b.wanted = serial
 			b.requestDue()
-			timer.Reset(b.store.attemptTimeout(mvcc.ReadOptions{}))
+		case b.arrivals.Load() == arrivals:
+			return answer{}, b.store.None(context.DeadlineExceeded)
 		}
+		// Wait for the confirmation. It follows the batch that the server is sending, so keep waiting
+		// for as long as parts of that batch arrive.
+		arrivals = b.arrivals.Load()
+		timer.Reset(b.store.attemptTimeout(mvcc.ReadOptions{}))
 	}
 }
 

@@ -80,6 +80,13 @@ func (l Limit) Clients() int64 { return max(l.Bytes/clientShare, minClients) }
 // InFlight returns the capacity of the [Budget] for requests and responses.
 func (l Limit) InFlight() int64 { return min(max(l.Bytes/inFlightShare, minInFlight), maxInFlight) }
 
+// Response returns the size of the largest response that an agent accepts from a server.
+func (l Limit) Response() int64 { return l.Bytes / responseShare }
+
+// HedgedResponse returns the size of the largest response that one read may receive from several
+// servers at the same time.
+func (l Limit) HedgedResponse() int64 { return l.Bytes / hedgedResponseShare }
+
 // Caches returns the bytes that all caches of a server or a client agent share.
 func (l Limit) Caches(server bool) int64 {
 	if server {

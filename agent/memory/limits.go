@@ -44,6 +44,12 @@ const (
 	// They normally do so at once.
 	reclaimWait = time.Second
 
+	// A response from another agent may take 1/responseShare of the memory limit. A larger one would
+	// leave too little for the agent itself and for garbage. A read can be sent to every server, so
+	// several copies are received only of a response that takes at most 1/hedgedResponseShare.
+	responseShare       = 2
+	hedgedResponseShare = 8
+
 	// A server's caches share 1/serverCacheShare of its memory limit. A client agent stores no
 	// data, so its caches get the larger 1/clientCacheShare. Both get at least minCaches.
 	serverCacheShare = 8

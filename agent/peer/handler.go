@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"io"
 
 	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/method"
@@ -66,7 +67,7 @@ type Handler struct {
 // which it was read.
 type encodedAnswer struct {
 	index, epoch uint64
-	body         []byte
+	reply        rpc.Reply
 }
 
 // NewHandler returns a Handler that serves [Committed], subscriptions and the given calls.
@@ -118,9 +119,9 @@ func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 func (h *Handler) differences(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var have subscription.Sum
 	query := body[copy(have[:], body):]
-	return h.read(ctx, r, query, func(query []byte, q any, meta mvcc.Meta, value any) ([]byte, error) {
+	return h.read(ctx, r, query, func(query []byte, q any, meta mvcc.Meta, value any) (rpc.Reply, error) {
 		if _, ok := q.(*health.ServiceQuery); !ok && !subscription.IsList(q) {
-			return nil, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the result of %T cannot be sent as differences", q)}
+			return rpc.Reply{}, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the result of %T cannot be sent as differences", q)}
 		}
 		return h.Store.Differences(query, r.Token, value, meta, have)
 	}, send)
@@ -128,7 +129,7 @@ func (h *Handler) differences(ctx context.Context, r *rpc.QueryRequest, body []b
 
 // encoder encodes value, the result of a query. It receives the query both in encoded form (query)
 // and in decoded form (q).
-type encoder func(query []byte, q any, meta mvcc.Meta, value any) ([]byte, error)
+type encoder func(query []byte, q any, meta mvcc.Meta, value any) (rpc.Reply, error)
 
 // read serves a query of the state.
 func (h *Handler) read(ctx context.Context, r *rpc.QueryRequest, query []byte, encode encoder, send func(rpc.Reply) error) error {
@@ -152,24 +153,28 @@ func (h *Handler) read(ctx context.Context, r *rpc.QueryRequest, query []byte, e
 	if (rpc.Stamp{Index: meta.Index, Line: meta.Line}) == r.Have && !state.Mortal(value) {
 		return send(rpc.Reply{Meta: meta, Same: true})
 	}
-	body, err := encode(query, q, meta, value)
+	reply, err := encode(query, q, meta, value)
 	if err != nil {
 		return err
 	}
-	return send(rpc.Reply{Meta: meta, Body: body})
+	reply.Meta = meta
+	return send(reply)
 }
 
-// encode encodes a result. The bytes are shared and must not be modified.
-func (h *Handler) encode(query []byte, q any, meta mvcc.Meta, value any) ([]byte, error) {
+// encode encodes the result of any query. A large result is either shared through the cache or
+// streamed, so that the server never holds a copy of it for each caller.
+func (h *Handler) encode(query []byte, q any, meta mvcc.Meta, value any) (rpc.Reply, error) {
+	write := func(w io.Writer) error { return state.WriteAnswer(w, value) }
 	if !state.ServerCacheable(q) || len(query) > maxEncodedQuery {
-		return state.EncodeAnswer(value)
+		return rpc.NewReply(write, 0)
 	}
 	current := func(e encodedAnswer) bool { return e.index == meta.Index && e.epoch == meta.Line }
 	e, err := h.encoded.Build(string(query), current, func() (encodedAnswer, int, error) {
-		body, err := state.EncodeAnswer(value)
-		return encodedAnswer{meta.Index, meta.Line, body}, len(query) + cap(body), err
+		reply, err := rpc.NewReply(write, h.encoded.Largest()-len(query))
+		// A streamed reply is larger than the cache's largest entry, so the cache does not store it.
+		return encodedAnswer{meta.Index, meta.Line, reply}, len(query) + reply.Size(), err
 	})
-	return e.body, err
+	return e.reply, err
 }
 
 // committed returns the commit index, if this server is the leader.

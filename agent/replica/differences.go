@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 
 	"github.com/muster-sd/muster/agent/internal/subscription"
+	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -15,10 +16,10 @@ type pollKey struct {
 	token [sha256.Size]byte
 }
 
-// Differences encodes value, a result of [Store.Read], as the differences from the result that a
-// client agent already has. have is the checksum of the agent's result, and query is the encoded
-// query. The differences are computed once and shared by all agents.
-func (s *Store) Differences(query []byte, token string, value any, meta mvcc.Meta, have [16]byte) ([]byte, error) {
+// Differences returns a reply that encodes value, a result of [Store.Read], as the differences from
+// the result that a client agent already has. have is the checksum of the agent's result, and query
+// is the encoded query. The differences are computed once and shared by all agents.
+func (s *Store) Differences(query []byte, token string, value any, meta mvcc.Meta, have [16]byte) (rpc.Reply, error) {
 	key, polled := pollKey{query: string(query)}, s.subscriptions.polled
 	if meta.Line != s.epoch+s.Machine.View().Line() {
 		key.token = sha256.Sum256([]byte(token))
@@ -33,8 +34,18 @@ func (s *Store) Differences(query []byte, token string, value any, meta mvcc.Met
 		return next, len(query) + next.Memory() + stepBytes(next.steps), nil
 	})
 	if err != nil {
-		return nil, err
+		return rpc.Reply{}, err
 	}
-	parts, err := s.differences(v, have)
-	return subscription.Join(parts), err
+	// The request names the result that the differences start from. All replies to that request that
+	// lead to the same result can therefore replace each other.
+	var reply rpc.Reply
+	copy(reply.Digest[:], v.Sum[:])
+	parts, stream, err := s.differences(v, have)
+	if stream {
+		whole := v.Whole()
+		reply.Source = &rpc.Source{Size: whole.Size(), Write: whole.Write}
+	} else {
+		reply.Body = subscription.Join(parts)
+	}
+	return reply, err
 }

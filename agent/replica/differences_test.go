@@ -90,7 +90,13 @@ func (w *webService) poll(token string, have *subscription.Result) ([]byte, *sub
 	if have != nil {
 		sum = have.Sum
 	}
-	body, err := w.store.Differences(w.query, token, value, meta, sum)
+	reply, err := w.store.Differences(w.query, token, value, meta, sum)
+	body := reply.Body
+	if reply.Source != nil {
+		var streamed bytes.Buffer
+		err = reply.Source.Write(&streamed)
+		body = streamed.Bytes()
+	}
 	if err == nil {
 		have, err = subscription.PatchAll(have, w.q, body)
 	}
@@ -123,7 +129,11 @@ func (w *webService) subscribe(token string) func() ([]byte, *subscription.Resul
 		mu.Lock()
 		defer mu.Unlock()
 		body, received = received, nil
-		events, err := subscription.DecodeEvents(body)
+		var batch subscription.Batch
+		if err := batch.Add(body, len(body)); err != nil {
+			w.t.Fatal(err)
+		}
+		events, err := batch.End()
 		for _, e := range events {
 			for i := 0; i < len(e.Parts) && err == nil; i++ {
 				result, err = subscription.Patch(result, w.q, e.Parts[i])

@@ -320,13 +320,18 @@ func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 	if err != nil || (v.Sum == f.have && v.event.Changed == f.changed && v.event.Filtered == f.filtered) {
 		return err
 	}
-	event := v.event
-	event.Parts, err = s.differences(v, f.have)
+	parts, stream, err := s.differences(v, f.have)
 	if err != nil {
 		return err
 	}
-	event.Number, f.have, f.changed, f.filtered = f.number, v.Sum, event.Changed, event.Filtered
-	b.out.Write(&event)
+	event := v.event
+	event.Number, event.Parts = f.number, parts
+	f.have, f.changed, f.filtered = v.Sum, event.Changed, event.Filtered
+	if stream {
+		b.out.Stream(&event, v.Whole())
+	} else {
+		b.out.Write(&event)
+	}
 	return nil
 }
 

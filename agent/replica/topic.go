@@ -211,8 +211,12 @@ func successor(old *version, value any, viewIndex uint64, event subscription.Eve
 	case old.Result == nil: // no earlier result to compute a difference from
 	case old.Sum == result.Sum:
 		next.steps = old.steps
-	case len(difference) < result.Bytes:
-		next.steps = append(slices.Clone(recentSteps(old.steps, result.Len())), step{old.Sum, difference})
+	case difference.Size() < result.Bytes:
+		encoded, err := difference.Encode()
+		if err != nil {
+			return nil, err
+		}
+		next.steps = append(slices.Clone(recentSteps(old.steps, result.Len())), step{old.Sum, encoded})
 	}
 	return next, nil
 }
@@ -256,23 +260,27 @@ func stepBytes(steps []step) (n int) {
 //
 // It returns the whole result of v instead, as a single element, in two cases: v.steps does not
 // reach back to the subscriber's result, or the changes together are not smaller than the whole
-// result.
-func (s *Store) differences(v *version, have subscription.Sum) ([][]byte, error) {
+// result. If that whole result is too large to be cached, differences only sets stream, and the
+// caller must stream v.Whole(). Otherwise the server would hold a copy for each agent.
+func (s *Store) differences(v *version, have subscription.Sum) (parts [][]byte, stream bool, err error) {
 	if have == v.Sum {
-		return nil, nil
+		return nil, false, nil
 	}
 	for i, first := range slices.Backward(v.steps) {
 		if first.from == have && stepBytes(v.steps[i:]) < v.Bytes {
-			parts := make([][]byte, 0, len(v.steps)-i)
+			parts = make([][]byte, 0, len(v.steps)-i)
 			for _, next := range v.steps[i:] {
 				parts = append(parts, next.difference)
 			}
-			return parts, nil
+			return parts, false, nil
 		}
 	}
+	if v.Whole().Size() > s.subscriptions.whole.Largest() {
+		return nil, true, nil
+	}
 	whole, err := s.subscriptions.whole.Build(v.Sum, func([]byte) bool { return true }, func() ([]byte, int, error) {
-		_, encoded, err := subscription.Diff(nil, v.Value)
+		encoded, err := v.Whole().Encode()
 		return encoded, len(encoded), err
 	})
-	return [][]byte{whole}, err
+	return [][]byte{whole}, false, err
 }

@@ -50,9 +50,22 @@ type QueryRequest struct {
 	// Have identifies the result that the caller has cached, or is zero. If that result is still
 	// current, the server may reply with [Reply.Same] instead of a body.
 	Have Stamp
+	// Sharing, Hedge and Progress concern only the calling side, and are not sent. Sharing says how
+	// the caller uses a large body. It may be set only for a query with a single reply.
+	Sharing Sharing
+	// Hedge is the same for all attempts of one read, or nil. It applies only to a [Reply.Large].
+	Hedge *Hedge
+	// Progress, unless it is nil, is called whenever a part of a reply arrives. It must not block.
+	Progress func()
 	// Query is the encoded query, of at most [MaxRequestBytes] bytes. It must not be modified once
 	// the call has begun.
 	Query []byte
+}
+
+func (r *QueryRequest) progress() {
+	if r.Progress != nil {
+		r.Progress()
+	}
 }
 
 // Stamp identifies a version of a query's result on one server, by the index and the epoch (Line)
@@ -67,12 +80,31 @@ type Reply struct {
 	// handler must not modify it after passing it to send. On the calling side, it belongs to the
 	// caller.
 	Body []byte
+	// Source replaces Body if a handler sets it.
+	Source *Source
+	// Digest lets the caller share a large Body or Source with other calls, if a handler sets it. A
+	// handler may give two replies to one query the same Digest only if either can replace the other.
+	Digest Digest
+	// Large replaces Body on the calling side if the body is large, and the request has set
+	// [QueryRequest.Sharing]. With [ShareEncoded], a handler may pass such a Reply on to its own caller.
+	Large *Large
 	// Same reports that the result is the one that [QueryRequest.Have] identifies. Body is then
 	// empty.
 	Same bool
 	// More reports that the result continues in further replies. This package transmits the flag,
 	// but does not interpret it.
 	More bool
+}
+
+// Size returns the length of the reply's body in bytes.
+func (r *Reply) Size() int {
+	switch {
+	case r.Large != nil:
+		return r.Large.size
+	case r.Source != nil:
+		return r.Source.Size
+	}
+	return len(r.Body)
 }
 
 // Handler serves the calls of other agents. Its methods must be safe for concurrent use, and must

@@ -123,7 +123,7 @@ func pattern(n int) []byte {
 var sizes = []int{0, 1, 300, inlineBytes - 1, inlineBytes, inlineBytes + 1, 20 << 10,
 	MaxMessageBytes - 60, MaxMessageBytes - 20, MaxMessageBytes - 2, MaxMessageBytes - 1, MaxMessageBytes, MaxMessageBytes + 1,
 	2 * MaxMessageBytes, 200 << 10,
-	MaxReplyMessageBytes - 20, MaxReplyMessageBytes - 2, MaxReplyMessageBytes, MaxReplyMessageBytes + 1, 3 << 20}
+	partBytes - 20, partBytes - 2, partBytes, partBytes + 1, LargeBytes, LargeBytes + 1, 3 << 20}
 
 func TestApply(t *testing.T) {
 	var got ApplyRequest
@@ -758,7 +758,7 @@ func FuzzDecodeReply(f *testing.F) {
 	f.Add([]byte(encodeError(errorCoded, mvcc.NoLeader, "No cluster leader").Materialize()))
 	f.Add([]byte(encodeError(errorDeadline, 0, "").Materialize()))
 	f.Add([]byte{wireFormat, replyPart, 1})
-	a := answer{mvcc.Meta{Index: 9, Line: 1 << 63, KnownLeader: true, LastContact: 3, Mode: 1}, true, true}
+	a := answer{mvcc.Meta{Index: 9, Line: 1 << 63, KnownLeader: true, LastContact: 3, Mode: 1}, true, true, Digest{1}}
 	whole, _ := a.append(nil, 3, MaxMessageBytes)
 	f.Add(append(whole, "abc"...))
 	cut, first := a.append(nil, 1<<20, 100)

@@ -103,9 +103,18 @@ const (
 	// several messages. It bounds the memory that gRPC holds for a request that is still arriving.
 	MaxMessageBytes = 64 << 10
 
-	// MaxReplyMessageBytes is the size limit of one message of a query's reply. It can be larger
-	// than MaxMessageBytes, because a client calls only a few servers, which it trusts.
-	MaxReplyMessageBytes = 1 << 20
+	// partBytes is the size of the messages into which a server splits a reply. They are small, so
+	// that a caller sees progress on a slow link, and can cancel a transfer that it does not need
+	// before much of the body has arrived.
+	partBytes = 32 << 10
+
+	// LargeBytes is the size above which a body is streamed and shared; see [NewReply] and [Large].
+	// Streaming a smaller body would save nothing, because the buffers of a stream take about as much.
+	LargeBytes = 128 << 10
+
+	// hedgePoll is how often an attempt of a hedged read checks whether it may receive its response;
+	// see [Hedge].
+	hedgePoll = 100 * time.Millisecond
 
 	// MaxRequestBytes is the size limit of a command or query. It allows for the largest log entry,
 	// which has 16 MiB, and some overhead.

@@ -46,6 +46,8 @@ const (
 	// This flag is sent in the upper bits of the byte that holds a reply's consistency mode. Older
 	// agents ignore unknown bits there, but would reject an unknown bit in the flags byte.
 	modeFiltered byte = 1 << 7 // ACLs have removed items from the result
+	// This flag is in the same byte, and is sent only to callers that have announced [digests].
+	modeDigest byte = 1 << 6 // a Digest precedes the length
 
 	// The kinds of errors in a replyError message.
 	errorCoded    byte = 1 // an mvcc.Error
@@ -67,6 +69,10 @@ const generations = "muster-generations"
 // lineages is the word with which a client announces in its gRPC user agent that it accepts the
 // flag answerLineage.
 const lineages = "muster-lineages"
+
+// digests is the word with which a client announces in its gRPC user agent that it accepts the flag
+// modeDigest.
+const digests = "muster-digests"
 
 // inlineBytes is the largest body that is copied into the same buffer as its header. A longer body
 // is passed to gRPC without a copy.
@@ -99,6 +105,13 @@ func (m *message) appendBeyond(b []byte) []byte {
 		b = append(b, piece.ReadOnlyData()...)
 	}
 	return b
+}
+
+// copyFrom returns a copy of the message's data from part onward. part must be the end of the
+// message's first buffer.
+func (m *message) copyFrom(part []byte) []byte {
+	_, beyond := m.first()
+	return m.appendBeyond(append(make([]byte, 0, len(part)+beyond), part...))
 }
 
 func (m *message) free() { m.data.Free() }
@@ -360,7 +373,7 @@ func joined(head, part []byte) mem.BufferSlice {
 
 // headRoom is enough bytes for the header of any reply, and for that of any request without its
 // strings.
-const headRoom = 128
+const headRoom = 160
 
 // newHead allocates a buffer for a header of head bytes. It includes space for the body if the body
 // is at most inlineBytes long.
@@ -378,9 +391,10 @@ func encodeResult(result []byte) mem.BufferSlice {
 
 // answer is the header of one reply to a query.
 type answer struct {
-	meta mvcc.Meta
-	more bool
-	same bool
+	meta   mvcc.Meta
+	more   bool
+	same   bool
+	digest Digest
 }
 
 // append appends the reply's header to b. body is the length of the reply's body, and room is the
@@ -406,6 +420,9 @@ func (a *answer) append(b []byte, body, room int) (out []byte, first int) {
 	if a.meta.Filtered {
 		mode |= modeFiltered
 	}
+	if a.digest != (Digest{}) {
+		mode |= modeDigest
+	}
 	start := len(b)
 	b = append(b, wireFormat, replyAnswer, flags, mode)
 	b = binary.AppendUvarint(b, a.meta.Index)
@@ -413,6 +430,9 @@ func (a *answer) append(b []byte, body, room int) (out []byte, first int) {
 	b = appendDuration(b, a.meta.LastContact)
 	if a.meta.Generation.Known {
 		b = appendGeneration(b, a.meta)
+	}
+	if mode&modeDigest != 0 {
+		b = append(b, a.digest[:]...)
 	}
 	return appendLength(b, start+2, answerSplit, body, room)
 }
@@ -450,12 +470,17 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 		p.meta.KnownLeader, p.meta.Cached = flags&answerKnownLeader != 0, flags&answerCached != 0
 		p.more, p.same = flags&answerMore != 0, flags&answerSame != 0
 		mode := r.byte()
-		p.meta.Mode, p.meta.Filtered = mvcc.Mode(mode&^modeFiltered), mode&modeFiltered != 0
+		p.meta.Mode, p.meta.Filtered = mvcc.Mode(mode&^(modeFiltered|modeDigest)), mode&modeFiltered != 0
 		p.meta.Index = r.uvarint()
 		p.meta.Line = r.uvarint()
 		p.meta.LastContact = r.duration()
 		if flags&answerGeneration != 0 {
 			p.meta.Generation, p.meta.Lineage = r.generation(flags)
+		}
+		if mode&modeDigest != 0 {
+			for i := range p.digest {
+				p.digest[i] = r.byte()
+			}
 		}
 		p.total = r.length(flags&answerSplit != 0, maxReplyBytes)
 	case replyPart:
@@ -519,10 +544,19 @@ func (b *body) begin(in *message, part []byte, total int) {
 // buffers of in.
 func (b *body) add(in *message, part []byte) error {
 	_, beyond := in.first()
-	if n := len(part) + beyond; n == 0 || n > b.total-len(b.data) {
-		return fmt.Errorf("%w: received a part of %d bytes with %d bytes remaining", errMalformed, n, b.total-len(b.data))
+	if err := checkPart(len(part)+beyond, b.total-len(b.data)); err != nil {
+		return err
 	}
 	b.data = in.appendBeyond(append(b.data, part...))
+	return nil
+}
+
+// checkPart returns an error if a part of n bytes is empty, or longer than the missing rest of its
+// body.
+func checkPart(n, missing int) error {
+	if n == 0 || n > missing {
+		return fmt.Errorf("%w: received a part of %d bytes with %d bytes remaining", errMalformed, n, missing)
+	}
 	return nil
 }
 

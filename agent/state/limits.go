@@ -37,6 +37,9 @@ const (
 	// maxKeptBuffer is the largest buffer, in bytes, that an encoder or decoder may retain when it
 	// returns to its pool. It is enough for the response for a service with a thousand instances.
 	maxKeptBuffer = 1 << 20
+	// streamBufferBytes is the size of each of the two buffers with which a response is streamed. A
+	// server has these buffers for every response that it is sending.
+	streamBufferBytes = 8 << 10
 	// maxHashes is the number of state hashes that a server retains, at 24 bytes each. They reach
 	// much further back than the history, so that a [CheckHash] from several minutes ago can still
 	// be compared.

@@ -60,6 +60,7 @@ func newHandle() *codec.MsgpackHandle {
 	h.Canonical = true
 	h.WriteExt = true
 	h.RawToString = true
+	h.WriterBufferSize = streamBufferBytes
 	return h
 }
 
@@ -138,16 +139,19 @@ func (d *decoder) command(kind byte) any {
 // decode decodes msgpack into v. It converts the library's panics on corrupt input to
 // errors.
 func (d *decoder) decode(b []byte, v any) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("damaged body: %v", p)
-		}
-	}()
+	defer recoverDamage(&err)
 	if d.byHand.Read(b, v) {
 		return nil
 	}
 	d.dec.ResetBytes(b)
 	return d.dec.Decode(v)
+}
+
+// recoverDamage converts a panic of the msgpack library into an error in *err. It must be deferred.
+func recoverDamage(err *error) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("damaged body: %v", p)
+	}
 }
 
 // encoder encodes commands, queries and responses. It is not safe for concurrent use.

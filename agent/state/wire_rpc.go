@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"io"
 
 	"github.com/muster-sd/muster/health"
 )
@@ -21,18 +22,27 @@ type responseSpec struct {
 	kind       byte
 	zero       any
 	decodeBody func([]byte) (any, error)
+	// readBody is like decodeBody for a stream. It is nil if the type has its own decoder, which
+	// needs the whole body in memory.
+	readBody func(io.Reader) (any, error)
 }
+
+// responseHeadBytes is the length of a response's kind and format.
+const responseHeadBytes = 2
 
 // newResponse describes R. A nil decode selects the msgpack library.
 func newResponse[R any](kind byte, decode func([]byte) (R, error)) *responseSpec {
+	var zero R
+	spec := &responseSpec{kind: kind, zero: zero}
 	if decode == nil {
+		spec.readBody = readBody[R]
 		decode = func(body []byte) (value R, err error) {
 			err = decodeBody(body, &value)
 			return value, err
 		}
 	}
-	var zero R
-	return &responseSpec{kind, zero, func(body []byte) (any, error) { return decode(body) }}
+	spec.decodeBody = func(body []byte) (any, error) { return decode(body) }
+	return spec
 }
 
 func (r *responseSpec) encode(value any) ([]byte, error) {
@@ -43,15 +53,27 @@ func (r *responseSpec) encode(value any) ([]byte, error) {
 }
 
 func (r *responseSpec) decode(b []byte) (any, error) {
-	switch {
-	case len(b) < 2:
-		return nil, truncated("response", len(b), 2)
-	case b[0] != r.kind:
-		return nil, fmt.Errorf("unexpected response kind %d: expected kind %d (%T)", b[0], r.kind, r.zero)
-	case b[1] != formatPlain:
-		return nil, newerFormat("response", b[1], formatPlain)
+	if err := r.checkHead(b); err != nil {
+		return nil, err
 	}
-	value, err := r.decodeBody(b[2:])
+	return r.decoded(r.decodeBody(b[responseHeadBytes:]))
+}
+
+// checkHead returns an error unless b begins with the kind and the format of this response.
+func (r *responseSpec) checkHead(b []byte) error {
+	switch {
+	case len(b) < responseHeadBytes:
+		return truncated("response", len(b), responseHeadBytes)
+	case b[0] != r.kind:
+		return fmt.Errorf("unexpected response kind %d: expected kind %d (%T)", b[0], r.kind, r.zero)
+	case b[1] != formatPlain:
+		return newerFormat("response", b[1], formatPlain)
+	}
+	return nil
+}
+
+// decoded returns the result of decoding a body, with the response's kind added to an error.
+func (r *responseSpec) decoded(value any, err error) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot decode the body of a response of kind %d: %w", r.kind, err)
 	}
@@ -99,7 +121,7 @@ func DecodeQuery(b []byte) (any, error) {
 	return q, nil
 }
 
-// EncodeAnswer encodes an [Answer.Value].
+// EncodeAnswer encodes an [Answer.Value]. Use [WriteAnswer] for a value that can be large.
 func EncodeAnswer(value any) ([]byte, error) {
 	spec := schema.responses.of(value)
 	if spec == nil {
@@ -118,7 +140,12 @@ func DecodeAnswer(q any, b []byte) (any, error) {
 }
 
 // EncodeResult encodes the result of a command.
-func EncodeResult(r Result) ([]byte, error) { return encodeBody([]byte{formatPlain}, &r) }
+func EncodeResult(r Result) ([]byte, error) {
+	if r.Txn != nil && AnswerSize(r.Txn) > maxKeptBuffer { // a transaction can return a whole tree
+		return encodeLarge([]byte{formatPlain}, &r)
+	}
+	return encodeBody([]byte{formatPlain}, &r)
+}
 
 // DecodeResult decodes the result of a command.
 func DecodeResult(b []byte) (Result, error) {

@@ -3,6 +3,7 @@ package cache
 
 import (
 	"hash/maphash"
+	"math"
 	"sync"
 )
 
@@ -113,10 +114,19 @@ func (c *Cache[K, V]) Len() int {
 	return len(c.items)
 }
 
+// Largest returns the size in bytes of the largest entry that the cache stores.
+func (c *Cache[K, V]) Largest() int {
+	largest := int(min(c.pool.Capacity()/2, math.MaxInt))
+	if c.bytes > 0 {
+		return min(largest, c.bytes/4)
+	}
+	return largest
+}
+
 // put implements [Cache.Put]. The caller must hold c.mu.
 func (c *Cache[K, V]) put(key K, value V, size int) {
 	c.drop(key)
-	if (c.bytes > 0 && size > c.bytes/4) || int64(size) > c.pool.Capacity()/2 {
+	if size > c.Largest() {
 		return
 	}
 	for other := range c.items {

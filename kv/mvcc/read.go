@@ -122,6 +122,11 @@ type Meta struct {
 	// because the servers have lost them in a loss of data. If the read is denied, Held is the
 	// number of such instances that a stale read would return.
 	Held int
+	// Pin is set if the result is large, and another agent has sent it. While anything refers to
+	// Pin, later reads with the same result share this copy instead of receiving their own. A caller
+	// should therefore keep Pin for as long as it uses the result, and no longer, because Pin keeps
+	// the result in memory.
+	Pin any
 }
 
 // Generation identifies a period in which the servers have not accidentally lost committed writes.

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"net/netip"
 	"strconv"
@@ -206,13 +207,13 @@ func (c *client) connect(ctx context.Context, id string) (served bool, err error
 func (c *client) subscribe(ctx context.Context, id string) error {
 	request := subscription.Request{Add: c.followed}
 	_, _ = rand.Read(request.ID[:])
-	var batch []byte
+	var batch subscription.Batch
 	return c.calls.Query(ctx, id, &rpc.QueryRequest{From: c.node.ID, Query: method.Subscribe.Request(request.Encode())}, func(r rpc.Reply) error {
 		c.received.Add(int64(len(r.Body)))
-		if batch = append(batch, r.Body...); r.More {
-			return nil
+		if err := batch.Add(r.Body, math.MaxInt); err != nil || r.More {
+			return err
 		}
-		events, err := subscription.DecodeEvents(batch)
+		events, err := batch.End()
 		for _, e := range events {
 			if e.Kind != subscription.Changed && e.Kind != subscription.Confirmed {
 				panic(fmt.Sprintf("the server has refused a query: %+v", e))
@@ -228,7 +229,6 @@ func (c *client) subscribe(ctx context.Context, id string) error {
 				c.seen[e.Number].Store(max(c.seen[e.Number].Load(), roundOf(difference)))
 			}
 		}
-		batch = nil
 		return err
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/rpc"
 )
@@ -140,7 +141,18 @@ func (g *Gateway) do(ctx context.Context, r request, each func(rpc.Reply) error)
 		r.options.Token = "" // send the request as anonymous instead
 	}
 	g.config.Count("rpc.cross-dc")
-	return d.do(ctx, r, each)
+	if r.kind != method.Read {
+		return d.do(ctx, r, each)
+	}
+	// The gateway enforces the timeout of a read, also for the client agents whose reads it relays.
+	// Those agents cannot tell whether a response is arriving, because they receive nothing until the
+	// gateway has all of the response.
+	ctx, idle := rpc.NewIdleTimer(ctx, r.options.Wait+requestTimeout)
+	r.progress = func() {
+		idle.Restart()
+		d.heardFrom()
+	}
+	return idle.Stop(d.do(ctx, r, each))
 }
 
 func (g *Gateway) known(context.Context) []string { return g.config.Pool.Datacenters() }

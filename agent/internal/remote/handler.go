@@ -59,6 +59,7 @@ func (h *Handler) relay(ctx context.Context, q *rpc.QueryRequest, send func(rpc.
 	if r.kind != method.Read {
 		return h.Gateway.do(ctx, r, send)
 	}
+	r.sharing = rpc.ShareEncoded
 	got, err := h.Gateway.share(ctx, r)
 	if err != nil {
 		return err

@@ -20,7 +20,8 @@ const (
 	// overdueMargin is added to twice the round-trip time to get the time after which a reply is
 	// overdue. The value leaves enough time to try a second server within failoverTimeout.
 	overdueMargin = 400 * time.Millisecond
-	// requestTimeout bounds a read or a command, in addition to the wait time of a blocking query.
+	// requestTimeout bounds a command. For a read, it bounds the time until the response begins, and
+	// the time between the parts of that response. A blocking query's wait time is added to it.
 	requestTimeout = time.Minute
 	// maxInFlight is the maximum number of concurrent requests to one remote server. It reserves
 	// some of the connection's streams for probes, so that a saturated connection is not mistaken

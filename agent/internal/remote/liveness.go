@@ -165,6 +165,14 @@ func (d *datacenter) probe(ctx context.Context, s *server) error {
 	return err
 }
 
+// heardFrom records that a part of a response has arrived. On a slow link, the replies to probes
+// wait behind a large response, and the datacenter would otherwise appear to be unreachable.
+func (d *datacenter) heardFrom() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.silent = 0
+}
+
 func (d *datacenter) countSilence() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

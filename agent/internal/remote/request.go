@@ -17,6 +17,10 @@ type request struct {
 	options mvcc.ReadOptions
 	server  string // the node ID of the only server that may serve it, or empty
 	body    []byte
+	// These are the fields of the same names in [rpc.QueryRequest].
+	sharing  rpc.Sharing
+	hedge    *rpc.Hedge
+	progress func()
 }
 
 // hop sends a request one step toward another datacenter. On a client agent, it is a [relay], which
@@ -38,6 +42,7 @@ func (r request) attempt(ctx context.Context, calls forward.Caller, id string, e
 		}
 	} else {
 		q := rpc.QueryRequest{Token: o.Token, Options: o, Short: o.Index == 0, Expires: r.kind == method.Change, Query: r.body}
+		q.Sharing, q.Hedge, q.Progress = r.sharing, r.hedge, r.progress
 		err = calls.Query(ctx, id, &q, func(reply rpc.Reply) error {
 			replied = true
 			return each(reply)

@@ -49,11 +49,11 @@ func (r *Router) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	if err != nil {
 		return nil, mvcc.Meta{}, err
 	}
-	got, err := r.share(ctx, request{kind: method.Read, options: o, body: query})
+	got, err := r.share(ctx, request{kind: method.Read, options: o, body: query, sharing: rpc.ShareDecoded})
 	if err != nil {
 		return nil, mvcc.Meta{}, err
 	}
-	got.decode.Do(func() { got.value, got.err = state.DecodeAnswer(q, got.Body) })
+	got.decode.Do(func() { got.value, got.err = forward.Decode(q, &got.Reply) })
 	return got.value, got.Meta, got.err
 }
 
@@ -144,9 +144,10 @@ type response struct {
 // fetch sends a request that has one reply. The response is never nil.
 func (r *Router) fetch(ctx context.Context, req request) (*response, error) {
 	got := new(response)
-	if req.kind != method.Change { // no timeout for a change: a snapshot restore can take long
+	// A change has no timeout, because a snapshot restore can take long. For reads, see Gateway.do.
+	if req.kind == method.Command {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, req.options.Wait+requestTimeout)
+		ctx, cancel = context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 	}
 	return got, r.send(ctx, req, got.receive)

@@ -50,6 +50,7 @@ func (d *datacenter) hedge(ctx context.Context, r request, each func(rpc.Reply) 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	r.hedge = new(rpc.Hedge)
 	won := make(chan rpc.Reply, 1)
 	timer := time.AfterFunc(servers[0].overdue, func() {
 		var second response

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -13,6 +14,7 @@ import (
 type pollKey struct {
 	options mvcc.ReadOptions
 	query   string
+	sharing rpc.Sharing
 }
 
 // poll is a blocking query to another datacenter that several callers share, because their requests
@@ -36,7 +38,7 @@ func (r *Router) share(ctx context.Context, req request) (*response, error) {
 	if r == nil || req.options.Index == 0 {
 		return r.fetch(ctx, req)
 	}
-	key := pollKey{req.options, string(req.body)}
+	key := pollKey{req.options, string(req.body), req.sharing}
 	key.options.Wait = 0
 	p, started := r.join(key, req)
 	if p == nil {

@@ -3,6 +3,7 @@ package subscription
 import (
 	"crypto/sha256"
 	"errors"
+	"hash"
 	"slices"
 
 	"github.com/muster-sd/muster/agent/state"
@@ -13,11 +14,6 @@ import (
 // Sum is the checksum of a result or of one of its entries. All servers compute the same Sum for
 // the same content.
 type Sum [16]byte
-
-func sumOf(b []byte) Sum {
-	full := sha256.Sum256(b)
-	return Sum(full[:])
-}
 
 // Result is a query's result with its checksums. It is immutable.
 //
@@ -31,14 +27,40 @@ type Result struct {
 	// Bytes is the size of the encoded result.
 	Bytes int
 
-	entries []health.Entry
-	digests []digest // one for each entry
+	headBytes int // the size of the encoded head
+	entries   []health.Entry
+	digests   []digest // one for each entry
 }
 
-// digest holds the checksum and the size of an encoded entry.
+// digest holds the checksum and the size of an encoded entry or head.
 type digest struct {
 	sum   Sum
 	bytes int
+}
+
+func digestOf(encoded []byte) digest {
+	full := sha256.Sum256(encoded)
+	return digest{Sum(full[:]), len(encoded)}
+}
+
+// digester computes digests without keeping the encoding in memory.
+type digester struct {
+	hash  hash.Hash
+	bytes int
+	sum   [sha256.Size]byte
+}
+
+// digestOf returns the digest of the encoding of value.
+func (d *digester) digestOf(value any) (digest, error) {
+	d.hash.Reset()
+	d.bytes = 0
+	err := state.WriteAnswer(d, value)
+	return digest{Sum(d.hash.Sum(d.sum[:0])), d.bytes}, err
+}
+
+func (d *digester) Write(b []byte) (int, error) {
+	d.bytes += len(b)
+	return d.hash.Write(b)
 }
 
 // Len returns the number of service entries.
@@ -79,74 +101,17 @@ func join(head any, entries []health.Entry) any {
 	return entries
 }
 
-// seal computes the checksum r.Sum and the size r.Bytes of a result, from its entries and from
-// head, which encodes the rest of the result.
-func (r *Result) seal(head []byte) {
+// seal computes the checksum r.Sum and the size r.Bytes of a result, from its entries and from the
+// digest of its head.
+func (r *Result) seal(head digest) {
 	h := sha256.New()
-	first := sumOf(head)
-	_, _ = h.Write(first[:])
-	r.Bytes = len(head)
+	_, _ = h.Write(head.sum[:])
+	r.Bytes, r.headBytes = head.bytes, head.bytes
 	for i := range r.digests {
 		_, _ = h.Write(r.digests[i].sum[:])
 		r.Bytes += r.digests[i].bytes
 	}
 	r.Sum = Sum(h.Sum(nil))
-}
-
-// A difference is encoded as follows. Its steps produce the entries in order.
-//
-//	difference  [checksum of the new result 16][head bytes][step]...
-//	step        [count][first]     copies count > 0 entries of the old result
-//	            [0][entry bytes]   adds an entry
-
-// Diff returns a Result for value, and the encoded difference from old to that result. If old is
-// nil, the difference contains the whole result. Entries that share their rows with the next entry
-// of old are not encoded again.
-func Diff(old *Result, value any) (*Result, []byte, error) {
-	if old == nil {
-		old = &Result{}
-	}
-	rest, entries := split(value)
-	head, err := state.EncodeAnswer(rest)
-	if err != nil {
-		return nil, nil, err
-	}
-	r := &Result{Value: value, entries: entries, digests: make([]digest, len(entries))}
-	out := appendBytes(make([]byte, len(r.Sum)), head)
-	var positions map[Sum]int // position of each old entry, by checksum
-	first, next := 0, 0       // the pending copy step: old.entries[first:next]
-	endCopy := func() {
-		if next > first {
-			out = appendNumbers(out, uint64(next-first), uint64(first))
-		}
-		first = next
-	}
-	for i := range entries {
-		if next >= len(old.entries) || !sameRows(&entries[i], &old.entries[next]) {
-			encoded, err := state.EncodeAnswer(entries[i : i+1])
-			if err != nil {
-				return nil, nil, err
-			}
-			r.digests[i] = digest{sumOf(encoded), len(encoded)}
-			at, found := old.find(r.digests[i].sum, next, &positions)
-			if !found || at != next {
-				endCopy()
-			}
-			if !found {
-				out = appendBytes(append(out, 0), encoded)
-				continue
-			}
-			if at != next {
-				first, next = at, at
-			}
-		}
-		r.digests[i] = old.digests[next]
-		next++
-	}
-	endCopy()
-	r.seal(head)
-	copy(out, r.Sum[:])
-	return r, slices.Clip(out), nil
 }
 
 // find returns the position of the entry with the checksum sum. It first looks at from and the
@@ -206,7 +171,7 @@ func Patch(old *Result, q any, difference []byte) (*Result, error) {
 	if in.err != nil {
 		return nil, in.err
 	}
-	if r.seal(head); r.Sum != want {
+	if r.seal(digestOf(head)); r.Sum != want {
 		return nil, ErrMismatch
 	}
 	rest, err := state.DecodeAnswer(q, head)
@@ -228,6 +193,6 @@ func (r *Result) add(encoded []byte) error {
 	if len(one) != 1 {
 		return errMalformed
 	}
-	r.entries, r.digests = append(r.entries, one[0]), append(r.digests, digest{sumOf(encoded), len(encoded)})
+	r.entries, r.digests = append(r.entries, one[0]), append(r.digests, digestOf(encoded))
 	return nil
 }

@@ -1,6 +1,7 @@
 package subscription
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -31,6 +32,19 @@ func instances(n int) []health.Entry {
 	return list
 }
 
+// encodedDiff is [Diff] with the difference in its encoded form.
+func encodedDiff(old *Result, value any) (*Result, []byte, error) {
+	result, d, err := Diff(old, value)
+	if err != nil {
+		return nil, nil, err
+	}
+	encoded, err := d.Encode()
+	if err == nil && len(encoded) != d.Size() {
+		err = fmt.Errorf("the difference has %d bytes, but its Size is %d", len(encoded), d.Size())
+	}
+	return result, encoded, err
+}
+
 // pair is a result on the server and the agent's copy.
 type pair struct {
 	server, agent *Result
@@ -40,14 +54,17 @@ type pair struct {
 // difference.
 func (p *pair) send(t *testing.T, q, value any) int {
 	t.Helper()
-	next, difference, err := Diff(p.server, value)
+	next, difference, err := encodedDiff(p.server, value)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if p.agent, err = Patch(p.agent, q, difference); err != nil {
 		t.Fatal(err)
 	}
-	whole, _, _ := Diff(nil, value)
+	whole, fromNothing, _ := encodedDiff(nil, value)
+	if again, err := next.Whole().Encode(); err != nil || !bytes.Equal(again, fromNothing) {
+		t.Fatalf("the whole result has %d bytes (%v), but the difference from nothing has %d", len(again), err, len(fromNothing))
+	}
 	if p.server = next; !reflect.DeepEqual(p.agent.Value, value) || p.agent.Sum != whole.Sum || p.agent.Bytes != next.Bytes {
 		t.Fatalf("the copy is %+v, want %+v", p.agent, whole)
 	}
@@ -125,10 +142,10 @@ func TestDifferenceDoesNotGrowWithTheService(t *testing.T) {
 }
 
 func TestDifferenceFromAnotherResult(t *testing.T) {
-	base, _, _ := Diff(nil, instances(3))
-	_, difference, _ := Diff(base, instances(4))
-	other, _, _ := Diff(nil, append(instances(2), instance(2, "other")))
-	shorter, _, _ := Diff(nil, instances(2))
+	base, _, _ := encodedDiff(nil, instances(3))
+	_, difference, _ := encodedDiff(base, instances(4))
+	other, _, _ := encodedDiff(nil, append(instances(2), instance(2, "other")))
+	shorter, _, _ := encodedDiff(nil, instances(2))
 	for _, old := range []*Result{nil, other, shorter} {
 		if r, err := Patch(old, &health.ServiceQuery{}, difference); r != nil || !errors.Is(err, ErrMismatch) {
 			t.Errorf("got %v, %v", r, err)
@@ -155,19 +172,22 @@ func TestMessages(t *testing.T) {
 	if err := w.Flush(); err != nil || !ended || !shared {
 		t.Errorf("error %v, ended %t, shared %t", err, ended, shared)
 	}
-	if got, err := DecodeEvents(batch); err != nil || !reflect.DeepEqual(got, events) {
+	if got, err := decodeBatch(len(batch), batch); err != nil || !reflect.DeepEqual(got, events) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
 
 func FuzzMessages(f *testing.F) {
-	base, whole, _ := Diff(nil, instances(3))
-	_, difference, _ := Diff(base, instances(4))
+	base, whole, _ := encodedDiff(nil, instances(3))
+	_, difference, _ := encodedDiff(base, instances(4))
 	f.Add(whole)
 	f.Add(difference)
 	f.Add((&Request{Remove: []uint64{1}, Add: []Query{{Token: "t"}}}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		_, _ = DecodeEvents(b)
+		whole, err := decodeBatch(1<<10, b)
+		if halves, other := decodeBatch(1<<10, b[:len(b)/2], b[len(b)/2:]); (err == nil) != (other == nil) || !reflect.DeepEqual(whole, halves) {
+			t.Errorf("one reply gives %v (%v), but two give %v (%v)", whole, err, halves, other)
+		}
 		if r, err := Patch(base, &health.ServiceQuery{}, b); err == nil && r.Sum != Sum(b) {
 			t.Error("a result with another checksum was accepted")
 		}

@@ -91,63 +91,6 @@ func DecodeRequest(b []byte) (*Request, error) {
 	return r, nil
 }
 
-// Writer encodes a batch of events as a series of replies.
-type Writer struct {
-	// Send sends one reply, and may retain body. more is false for the last reply of a batch.
-	Send func(body []byte, more bool) error
-
-	buf []byte
-	err error
-}
-
-// Write adds an event to the batch. Its parts must not be modified afterwards.
-func (w *Writer) Write(e *Event) {
-	var filtered uint64
-	if e.Filtered {
-		filtered = 1
-	}
-	w.buf = appendNumbers(w.buf, uint64(e.Kind), e.Number, e.Index, e.Changed, e.Epoch, filtered, uint64(len(e.Parts)))
-	for _, part := range e.Parts {
-		if len(part) < sharedBytes {
-			w.buf = appendBytes(w.buf, part)
-			continue
-		}
-		w.send(appendNumbers(w.buf, uint64(len(part))), true)
-		w.send(part, true)
-	}
-	if len(w.buf) >= sharedBytes {
-		w.send(w.buf, true)
-	}
-}
-
-// Flush ends the batch, and returns the first error of Send.
-func (w *Writer) Flush() error {
-	w.send(w.buf, false)
-	return w.err
-}
-
-func (w *Writer) send(body []byte, more bool) {
-	w.buf = nil
-	if w.err == nil {
-		w.err = w.Send(body, more)
-	}
-}
-
-// DecodeEvents decodes a batch of events from the concatenated bodies of its replies. The parts of
-// the events are slices of b.
-func DecodeEvents(b []byte) ([]Event, error) {
-	var events []Event
-	in := reader{rest: b}
-	for len(in.rest) > 0 {
-		e := Event{Kind: Kind(in.number()), Number: in.number(), Index: in.number(), Changed: in.number(), Epoch: in.number(), Filtered: in.number() == 1}
-		for n := in.number(); n > 0 && in.err == nil; n-- {
-			e.Parts = append(e.Parts, in.bytes())
-		}
-		events = append(events, e)
-	}
-	return events, in.err
-}
-
 func appendNumbers(b []byte, numbers ...uint64) []byte {
 	for _, n := range numbers {
 		b = binary.AppendUvarint(b, n)

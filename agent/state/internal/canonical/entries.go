@@ -31,6 +31,26 @@ func (c *Codec) entries(v *[]health.Entry) {
 	}
 }
 
+// AppendListHeader appends the header of a list with n elements to dst, or a nil if there is false.
+func (c *Codec) AppendListHeader(dst []byte, n int, there bool) []byte {
+	c.b, c.reading = dst, false
+	c.list(n, there)
+	dst, c.b = c.b, nil
+	return dst
+}
+
+// AppendEntry appends the encoding that entries[i] has within the list entries to dst.
+func (c *Codec) AppendEntry(dst []byte, entries []health.Entry, i int) []byte {
+	var before health.Entry
+	if i > 0 {
+		before = entries[i-1]
+	}
+	c.b, c.reading, c.sparse = dst, false, true
+	c.healthEntry(&entries[i], &before)
+	dst, c.b, c.sparse = c.b, nil, false
+	return dst
+}
+
 func (c *Codec) healthEntry(e, before *health.Entry) {
 	defer c.end(c.fields(9))
 	if c.key("Checks", e.Checks == nil) {
