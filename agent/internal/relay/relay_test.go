@@ -107,3 +107,51 @@ func TestConnectionsLeaveFailedServer(t *testing.T) {
 		})
 	}
 }
+
+// acceptedConns is a listener that also sends each connection that it accepts to a channel.
+type acceptedConns struct {
+	net.Listener
+	conns chan net.Conn
+}
+
+func (l acceptedConns) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err == nil {
+		l.conns <- conn
+	}
+	return conn, err
+}
+
+func TestEvictedClientFreesTheConnectionToAHungServer(t *testing.T) {
+	server, l := listen(t), acceptedConns{listen(t), make(chan net.Conn, 1)}
+	r := Relay{
+		Servers: func() []Server { return []Server{{"a", server.Addr().String()}} },
+		Healthy: func(context.Context, string) bool { return true },
+	}
+	var running sync.WaitGroup
+	running.Go(func() { r.Serve(t.Context(), []net.Listener{l}) })
+	t.Cleanup(running.Wait)
+	client, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	io.WriteString(client, "x")
+	hung, err := server.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hung.Close()
+	hung.Read(make([]byte, 1)) // wait until the relay is copying
+	(<-l.conns).Close()
+	relays := func() bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return len(r.upstreams) > 0
+	}
+	for began := time.Now(); relays(); time.Sleep(time.Millisecond) {
+		if time.Since(began) > drainTimeout/3 {
+			t.Fatal("the connection to the server is still open")
+		}
+	}
+}
