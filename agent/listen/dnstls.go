@@ -29,9 +29,10 @@ func newDNSTLSLimit(fileLimit uint64, logger *slog.Logger) *dnsTLSLimit {
 	return &dnsTLSLimit{limit: int(limit), logger: logger, warnings: rate.Sometimes{Interval: refusalLogInterval}}
 }
 
-// secure returns a TLS listener for l, whose connections count against the limit.
-func (d *dnsTLSLimit) secure(l net.Listener, cfg TLS) *tlsListener {
-	return secure(&admitListener{l, d.admit}, cfg)
+// secure returns a TLS listener for l, whose connections count against the limit and against
+// [Config.Files]. The limit comes first, so that a connection that it refuses evicts no other.
+func (d *dnsTLSLimit) secure(l net.Listener, c Config) *tlsListener {
+	return secure(countDNS(&admitListener{l, d.admit}, "DNS over TLS", c), c.SecureDNS)
 }
 
 // admit counts conn until the returned connection is closed. It returns nil if conn must be

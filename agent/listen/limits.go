@@ -51,10 +51,17 @@ const (
 	// connections that are still free. A proxy can thus use four fifths of maxDNSTLSConns, which is
 	// as many connections as Linux queues for a listener by default.
 	dnsTLSConnsPerFree = 4
+	// The connections of clients must leave 1/keptFileShare of the process's file descriptors, but
+	// at most maxKeptFiles, for Raft, gossip, other agents and health checks. See [FileBudget].
+	keptFileShare = 4
+	maxKeptFiles  = 10 << 10
+	// sessionFileShare limits the precedence of connections with sessions to 1/sessionFileShare of
+	// the process's file descriptors. Otherwise, leaked sessions could keep out all other clients.
+	sessionFileShare = 2
 	// alertDelay is how long the alert that rejects a client's certificate is delayed, so that the
 	// client can send its first request. See [lateAlert].
 	alertDelay = 50 * time.Millisecond
 	// refusalLogInterval is the minimum time between two warnings about failed TLS handshakes,
-	// or about refused connections for DNS over TLS.
+	// or about refused DNS connections.
 	refusalLogInterval = time.Second
 )
