@@ -18,8 +18,10 @@ import (
 // are closed, clients fail over to another agent, whereas an open port would make them wait.
 func openSockets(p *process, own *certs.Store, inherited *listen.Inherited, sockets *listen.Sockets) (openRemaining func() error, err error) {
 	c := p.config
+	p.files = listen.NewFileBudget(config.FileLimit())
 	p.httpConns = httpconns.New(httpconns.Config{
 		FileLimit: config.FileLimit(),
+		Files:     p.files,
 		Charge:    func(client netip.Addr) (func(), error) { return p.countConnection("HTTP", client) },
 	})
 	wanted := listen.Config{
@@ -27,6 +29,7 @@ func openSockets(p *process, own *certs.Store, inherited *listen.Inherited, sock
 		HTTPLimiter: p.httpConns,
 		Inherited:   inherited,
 		FileLimit:   config.FileLimit(),
+		Files:       p.files,
 		TLS:         listen.TLS{Config: own.HTTPS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.componentLogger("http")},
 		DNSTLS:      c.DNSTLSAddrs,
 		SecureDNS:   listen.TLS{Config: own.DNS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.componentLogger("dns")},

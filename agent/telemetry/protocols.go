@@ -9,7 +9,7 @@ func protocolMetrics(name, title string) []metric {
 		{prefix + ".request", timer, labelled, "Duration of " + title + " requests by operation."},
 		{prefix + ".errors", counter, labelled, "Failed " + title + " requests by operation."},
 		{prefix + ".connections", gauge, labelled, "Open " + title + " client connections."},
-		{prefix + ".rejected_connections", counter, labelled, "Connections to the " + title + " port that the agent closed at once. The causes are the per-client connection limit, the memory limit, an unfinished upgrade and unreachable servers."},
+		{prefix + ".rejected_connections", counter, labelled, "Connections to the " + title + " port that the agent refused, or closed to admit another client. The causes are the per-client connection limit, the memory limit, the open-file limit, an unfinished upgrade and unreachable servers."},
 		{prefix + ".store_bytes", gauge, labelled, "Bytes that count against the quota of the " + title + " store."},
 		{prefix + ".quota_bytes", gauge, labelled, "The value of this server's setting " + name + ".quota_bytes."},
 	}
@@ -28,7 +28,7 @@ var xdsMetrics = []metric{
 	{"muster.xds.updates", counter, labelled, "Responses sent to xDS clients."},
 	{"muster.xds.rejected", counter, labelled, "Responses that xDS clients rejected. The log has their reasons."},
 	{"muster.xds.connections", gauge, labelled, "Open xDS client connections."},
-	{"muster.xds.rejected_connections", counter, labelled, "Connections to the xDS port that the agent closed at once, because of the per-client connection limit or the memory limit."},
+	{"muster.xds.rejected_connections", counter, labelled, "Connections to the xDS port that the agent refused, or closed to admit another client. The causes are the per-client connection limit, the memory limit and the open-file limit."},
 }
 
 var memoryMetrics = []metric{

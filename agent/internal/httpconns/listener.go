@@ -43,6 +43,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		_ = socket.Close()
 		return nil, net.ErrClosed
 	}
+	l.pool.config.Files.AwaitEvictions()
 	return c, nil
 }
 
@@ -72,7 +73,9 @@ type conn struct {
 	watchesLock bool
 	// release frees the memory that is reserved for the connection. It is nil while the connection
 	// exceeds a limit and is kept in the pool's reserve.
-	release                      func()
+	release func()
+	// releaseFile removes the connection from [Config.Files]. It is nil whenever release is nil.
+	releaseFile                  func()
 	item, idleItem, ordinaryItem fair.Item[*conn]
 	since                        time.Time                              // when it became idle, or entered the reserve
 	waits                        map[*context.CancelCauseFunc]fair.Kind // active blocking requests; several with HTTP/2

@@ -25,9 +25,16 @@ import (
 type Config struct {
 	// FileLimit is the process's limit of open files, or zero.
 	FileLimit uint64
+	// Files is the budget that the connections with a slot share with the agent's other ports. It
+	// may be nil. The reserve does not count against the budget, so that health reports arrive even
+	// if other ports have used up the budget.
+	Files *listen.FileBudget
 	// Charge counts a connection against the memory limit, until the returned function is called.
 	Charge func(client netip.Addr) (release func(), err error)
 }
+
+// port describes the pool's connections to [Config.Files].
+var port = listen.Port{Name: "HTTP", SharesItself: true}
 
 // Pool tracks the TCP connections of all HTTP listeners. A connection within the limits holds a
 // slot. A connection above a limit is kept in a small reserve, until its request shows whether it
@@ -51,6 +58,9 @@ func New(c Config) *Pool {
 	files := math.MaxInt32
 	if c.FileLimit > 0 {
 		files = int(min(c.FileLimit, math.MaxInt32))
+	}
+	if c.Files == nil {
+		c.Files = listen.NewFileBudget(0)
 	}
 	return &Pool{
 		config: c, maxSlots: files - min(files/2, maxOtherFiles), maxReserve: min(maxReserve, max(files/reserveShare, 1)),
@@ -127,10 +137,16 @@ func (p *Pool) takeFreeSlot(c *conn) (full fair.Caller, err error) {
 		return full, fmt.Errorf("too many HTTP connections: a limit of %d open files allows %d; use another agent, or raise that limit", p.config.FileLimit, limit)
 	}
 	release, err := p.config.Charge(c.client)
-	if err == nil {
-		p.place(c, release)
+	if err != nil {
+		return full, err
 	}
-	return full, err
+	// This check is the last one, because it may evict a connection of another port.
+	if err := p.config.Files.MakeRoom(port, c.client); err != nil {
+		release()
+		return full, err
+	}
+	p.place(c, release)
+	return full, nil
 }
 
 // takeSlot makes sure that c has a slot, which is a place within the connection limits, or returns
@@ -159,13 +175,50 @@ func (p *Pool) takeSlot(c *conn, displace bool) error {
 		p.last = listen.Refusal{At: time.Now(), Client: c.client, Err: err}
 		return err
 	}
-	p.last = listen.Refusal{At: time.Now(), Client: other.client, Err: err}
-	p.place(c, p.vacate(other))
-	p.place(other, nil) // move it to the reserve to finish its response
-	for end := range other.waits {
-		(*end)(&mvcc.Error{Code: mvcc.RetryElsewhere, Text: err.Error()})
-	}
+	p.place(c, p.displace(other, err))
 	return nil
+}
+
+// displace moves c from its slot to the reserve, where c can finish its response, and ends the
+// blocking queries and streams on c. It returns the slot's release function, like [Pool.vacate].
+func (p *Pool) displace(c *conn, reason error) (release func()) {
+	p.last = listen.Refusal{At: time.Now(), Client: c.client, Err: reason}
+	release = p.vacate(c)
+	p.place(c, nil)
+	for end := range c.waits {
+		(*end)(&mvcc.Error{Code: mvcc.RetryElsewhere, Text: reason.Error()})
+	}
+	return release
+}
+
+// countFile counts c against [Config.Files].
+func (p *Pool) countFile(c *conn) {
+	c.releaseFile = p.config.Files.Add(port, c.client, func(reason error) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.giveWay(c, reason)
+	})
+}
+
+// giveWay frees a slot of c's address, after [Config.Files] has evicted c for a connection of
+// another port. The budget does not know what each connection is doing, so the pool chooses again:
+// an idle connection first, and a connection that watches a lock last.
+func (p *Pool) giveWay(c *conn, reason error) {
+	if c.release == nil {
+		return // c has lost its slot in the meantime
+	}
+	c.releaseFile()
+	p.countFile(c) // in case the pool chooses another connection
+	if idle := p.idle.Heaviest(c.group); idle != nil && time.Since(idle.since) >= minIdle {
+		p.drop(idle)
+		return
+	}
+	other := cmp.Or(p.ordinary.Newest(c.group), c)
+	release := p.displace(other, reason)
+	release()
+	if p.reserve.Count(fair.Caller{}) > p.maxReserve {
+		p.drop(other)
+	}
 }
 
 // displacedBy returns the connection that must give its slot to c, or nil if there is none. The
@@ -193,6 +246,9 @@ func (p *Pool) place(c *conn, release func()) {
 	c.release, c.since = release, time.Now()
 	c.item = p.treeOf(c).Add(c.caller, c)
 	p.rank(c)
+	if release != nil {
+		p.countFile(c)
+	}
 }
 
 // vacate removes c from its slot or from the reserve. For a slot, it returns the release function,
@@ -206,7 +262,10 @@ func (p *Pool) vacate(c *conn) (release func()) {
 		default:
 		}
 	}
-	release, c.release = c.release, nil
+	if c.release != nil {
+		c.releaseFile()
+	}
+	release, c.release, c.releaseFile = c.release, nil, nil
 	return release
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/agent/listen"
 )
 
 const (
@@ -268,4 +269,130 @@ func TestLockWatchProtectsItsConnection(t *testing.T) {
 	if pool.place(c, nil); pool.ordinary.Count(fair.Caller{}) > 0 {
 		t.Error("a connection without a slot can be displaced")
 	}
+}
+
+// withOtherPort runs a test in which the pool shares a budget of 48 descriptors with another port,
+// and has a reserve of four connections. The function connect opens connections to that other
+// port from a second address, and returns how many of all such connections are open.
+func withOtherPort(t *testing.T, test func(r *rig, connect func(count int) int)) {
+	synctest.Test(t, func(t *testing.T) {
+		r, files := &rig{t: t, conns: make(chan net.Conn)}, listen.NewFileBudget(64)
+		pool := New(Config{FileLimit: 64, Files: files, Charge: func(netip.Addr) (func(), error) {
+			r.charged.Add(1)
+			return func() { r.charged.Add(-1) }, nil
+		}})
+		server := &http.Server{Handler: r}
+		pool.Manage(server, classify, nil)
+		go server.Serve(pool.Listen(r))
+		var open atomic.Int64
+		test(r, func(count int) int {
+			etcd, client := listen.Port{Name: "etcd"}, netip.MustParseAddr("192.0.2.2")
+			for range count {
+				if files.MakeRoom(etcd, client) == nil {
+					open.Add(1)
+					files.Add(etcd, client, func(error) { open.Add(-1) })
+				}
+				synctest.Wait()
+			}
+			return int(open.Load())
+		})
+		if server.Close(); r.charged.Load() != 0 {
+			t.Errorf("%d connections are still charged", r.charged.Load())
+		}
+		time.Sleep(halfCloseGrace) // for the newest requests to end
+	})
+}
+
+func TestLeakAtAnotherPortGivesWay(t *testing.T) {
+	withOtherPort(t, func(r *rig, connect func(int) int) {
+		connect(99)
+		for range 24 {
+			r.open("GET /v1/kv/a?index=1")
+		}
+		r.expect("GET /v1/kv/a?index=1", 429)
+		r.expect(report, 200)
+		if waiting, leaked := r.waiting.Load(), connect(99); waiting != 24 || leaked != 24 {
+			t.Errorf("%d queries wait beside %d leaked connections, want 24 of each", waiting, leaked)
+		}
+	})
+}
+
+func TestAnotherPortEndsLockWatchesLast(t *testing.T) {
+	withOtherPort(t, func(r *rig, connect func(int) int) {
+		idle := r.open("GET /v1/kv/a")
+		<-idle
+		for range 29 {
+			r.open("GET /v1/kv/a?index=1")
+		}
+		watch, lock := r.open("GET /v1/kv/a?index=1"), r.open("GET /v1/kv/lock?index=1")
+		time.Sleep(minIdle)
+		if open := connect(17); open != 17 || r.waiting.Load() != 31 {
+			t.Fatalf("the other port has %d connections, and %d queries wait; want 17 and 31", open, r.waiting.Load())
+		}
+		<-idle // until it is closed
+		if connect(1); len(watch) == 0 || len(lock) > 0 {
+			t.Errorf("%d watches and %d locks have ended, want only the watch", len(watch), len(lock))
+		}
+		if open := connect(99); open != 24 || r.waiting.Load() != 24 {
+			t.Errorf("the other port has %d connections, and %d queries wait; want 24 of each", open, r.waiting.Load())
+		}
+	})
+}
+
+func TestEvictedConnectionsDoNotOverfillTheReserve(t *testing.T) {
+	withOtherPort(t, func(r *rig, connect func(int) int) {
+		var silent []<-chan int
+		for range 32 {
+			silent = append(silent, r.open(""))
+		}
+		connect(99)
+		open := 0
+		for _, closed := range silent {
+			select {
+			case <-closed:
+			default:
+				open++
+			}
+		}
+		if open != 24+4 {
+			t.Errorf("%d connections are open, want 24 with a slot and 4 in the reserve", open)
+		}
+	})
+}
+
+// The budget reports an eviction on another goroutine, so the connection may have closed by then.
+func TestLateEvictionClosesNoOtherConnection(t *testing.T) {
+	pool := New(Config{Charge: func(netip.Addr) (func(), error) { return func() {}, nil }})
+	evicted, other := &conn{pool: pool}, &conn{pool: pool}
+	for _, c := range []*conn{evicted, other} {
+		c.caller = c.callerOf(fair.Short, "")
+		pool.tryEnter(c)
+	}
+	pool.forget(evicted)
+	if pool.giveWay(evicted, errors.New("evicted")); other.release == nil {
+		t.Error("another connection has lost its slot")
+	}
+}
+
+func TestAcceptWaitsUntilEvictedConnectionsAreClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, files, closing := &rig{t: t, conns: make(chan net.Conn, 1)}, listen.NewFileBudget(4), make(chan struct{})
+		for range 3 {
+			files.Add(listen.Port{Name: "etcd"}, netip.MustParseAddr("192.0.2.2"), func(error) { <-closing })
+		}
+		pool := New(Config{Files: files, Charge: func(netip.Addr) (func(), error) { return func() {}, nil }})
+		r.conns <- proxied{}
+		var accepted atomic.Bool
+		go func() {
+			_, err := pool.Listen(r).Accept()
+			accepted.Store(err == nil)
+		}()
+		if synctest.Wait(); accepted.Load() {
+			t.Error("Accept has returned while an evicted connection is still open")
+		}
+		close(closing)
+		if synctest.Wait(); !accepted.Load() {
+			t.Error("Accept has not returned")
+		}
+	})
 }
