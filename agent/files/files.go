@@ -5,6 +5,7 @@ package files
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -63,6 +64,12 @@ func Find(path string) (Place, error) {
 // The content is first written to a temporary file, whose name is the file's name followed by the
 // suffix unfinished. A "*" in that suffix is replaced by random digits.
 func Replace(path, unfinished string, content []byte, mode fs.FileMode) error {
+	return ReplaceFunc(path, unfinished, writeAll(content), mode)
+}
+
+// ReplaceFunc is like [Replace], but calls write to produce the content, which therefore need not
+// fit in memory. The writer is not buffered. If write returns an error, the file stays unchanged.
+func ReplaceFunc(path, unfinished string, write func(io.Writer) error, mode fs.FileMode) error {
 	place, err := Find(path)
 	if err != nil {
 		return err
@@ -70,7 +77,7 @@ func Replace(path, unfinished string, content []byte, mode fs.FileMode) error {
 	if place.Stream {
 		return fmt.Errorf("cannot replace %s: it is not a regular file", path)
 	}
-	written, err := WriteBeside(place.Path, unfinished, content, mode)
+	written, err := writeBeside(place.Path, unfinished, write, mode)
 	if err != nil {
 		return err
 	}
@@ -84,11 +91,23 @@ func Replace(path, unfinished string, content []byte, mode fs.FileMode) error {
 // writes content to a temporary file next to path, syncs it, and returns its path. The caller must
 // then rename it to path. Symbolic links are not followed.
 func WriteBeside(path, unfinished string, content []byte, mode fs.FileMode) (written string, err error) {
+	return writeBeside(path, unfinished, writeAll(content), mode)
+}
+
+// writeAll returns a function that writes content.
+func writeAll(content []byte) func(io.Writer) error {
+	return func(w io.Writer) error {
+		_, err := w.Write(content)
+		return err
+	}
+}
+
+func writeBeside(path, unfinished string, write func(io.Writer) error, mode fs.FileMode) (written string, err error) {
 	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+unfinished)
 	if err != nil {
 		return "", err
 	}
-	_, err = file.Write(content)
+	err = write(file)
 	if err == nil {
 		err = file.Chmod(mode)
 	}

@@ -2,6 +2,7 @@ package files
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -111,5 +112,19 @@ func TestStreams(t *testing.T) {
 		if after, err := os.Lstat(path); err != nil || after.Mode() != before.Mode() {
 			t.Errorf("%s was %v and is %v, %v", path, before.Mode(), after.Mode(), err)
 		}
+	}
+}
+
+func TestFailedWriteLeavesTheFile(t *testing.T) {
+	root := folder(t, map[string]string{"file": "old"})
+	path, failure := filepath.Join(root, "file"), errors.New("cannot encode")
+	err := ReplaceFunc(path, ".*.tmp", func(w io.Writer) error {
+		_, err := io.WriteString(w, "half")
+		return errors.Join(err, failure)
+	}, 0o600)
+	content, _ := os.ReadFile(path)
+	entries, _ := os.ReadDir(root)
+	if !errors.Is(err, failure) || string(content) != "old" || len(entries) != 1 {
+		t.Errorf("got the error %v, the content %q and the files %v", err, content, entries)
 	}
 }
