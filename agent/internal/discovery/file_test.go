@@ -154,7 +154,7 @@ func TestOtherFormatsAreRefused(t *testing.T) {
 	next := []byte(strings.Replace(string(valid[:len(valid)-sha256.Size]), "cache 1", "cache 2", 1))
 	sum := sha256.Sum256(next)
 	for _, data := range [][]byte{[]byte(cacheMagic), append(next, sum[:]...)} {
-		if _, err := decodeCache(data); err == nil || !strings.Contains(err.Error(), "unknown format") {
+		if _, err := decodeBytes(data); err == nil || !strings.Contains(err.Error(), "unknown format") {
 			t.Errorf("decoding %q returned %v", data, err)
 		}
 	}

@@ -213,7 +213,7 @@ func FuzzDecodeCache(f *testing.F) {
 	f.Add(valid[:len(valid)-sha256.Size])
 	f.Fuzz(func(t *testing.T, data []byte) {
 		sum := sha256.Sum256(data)
-		if saved, err := decodeCache(append(bytes.Clone(data), sum[:]...)); err == nil {
+		if saved, err := decodeBytes(append(bytes.Clone(data), sum[:]...)); err == nil {
 			if _, err := saved.encode(); err != nil {
 				t.Errorf("a loaded cache cannot be saved: %v", err)
 			}
