@@ -50,6 +50,7 @@ func (c *Command) Run(ctx context.Context, in io.Reader, out, errs io.Writer) (c
 		return 0, err
 	}
 	group := cmd.Process.Pid
+	awaitExit(group)
 	err = cmd.Wait()
 	if ctx.Err() != nil {
 		killGroup(group)
