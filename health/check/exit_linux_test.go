@@ -6,7 +6,9 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -63,6 +65,45 @@ func TestHangingCommandsOccupyNoThreads(t *testing.T) {
 		}
 		return ""
 	})
+}
+
+// A lease makes the opening of a file wait, as a hung file system does. This test counts threads,
+// so it must not be parallel.
+func TestCommandsOnAHungFileSystemShareAThread(t *testing.T) {
+	const commands = 200
+	path := filepath.Join(t.TempDir(), "script")
+	if err := os.WriteFile(path, []byte("#!/bin/sh\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	lease, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var runs sync.WaitGroup
+	defer runs.Wait()
+	defer lease.Close()
+	if _, err := unix.FcntlInt(lease.Fd(), unix.F_SETLEASE, unix.F_WRLCK); err != nil {
+		t.Skipf("cannot take a lease here: %v", err)
+	}
+	before := threads(t)
+	for range commands {
+		runs.Go(func() {
+			c := Command{Args: []string{path}}
+			if code, err := c.Run(t.Context(), nil, nil, nil); code != 0 || err != nil {
+				t.Errorf("after the hang, a command returned %d, %v", code, err)
+			}
+		})
+	}
+	stacks := make([]byte, 4<<20)
+	settle(t, "starting the commands", func() string {
+		if n := strings.Count(string(stacks[:runtime.Stack(stacks, true)]), "check.readStart("); n < commands {
+			return fmt.Sprintf("%d that do not wait for the script", commands-n)
+		}
+		return ""
+	})
+	if added := threads(t) - before; added > runtime.GOMAXPROCS(0)+commands/4 {
+		t.Errorf("%d commands added %d threads", commands, added)
+	}
 }
 
 func runBriefCommand(t *testing.T) {

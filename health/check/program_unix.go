@@ -11,6 +11,9 @@ import (
 	"os/exec"
 	"strings"
 	"syscall"
+	"time"
+
+	"golang.org/x/sync/singleflight"
 )
 
 // Exit codes of a shell that could not run a command.
@@ -101,8 +104,22 @@ func contentFault(start []byte) string {
 	return ""
 }
 
-// readStart returns the first bytes of a regular file, or nil if it is not readable.
+// startReads holds the reads of [readStart] that are in progress.
+var startReads singleflight.Group
+
+// readStart returns the first bytes of a regular file, or nil if it is not readable. The caller
+// must not modify them.
+//
+// A read occupies a thread while its file system hangs, and many checks can have the same script.
+// Concurrent callers therefore share one read, but only if they call in the same minute. Otherwise,
+// a read that never ends would block new checks even after the file system was mounted again.
 func readStart(path string) []byte {
+	key := fmt.Sprintf("%d %s", time.Now().Unix()/60, path)
+	start, _, _ := startReads.Do(key, func() (any, error) { return readStartUnshared(path), nil })
+	return start.([]byte)
+}
+
+func readStartUnshared(path string) []byte {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return nil // opening a named pipe would block until it has a writer
 	}
