@@ -140,3 +140,43 @@ func TestQuestionWaitsForFew(t *testing.T) {
 		}
 	})
 }
+
+// A shared request that nobody awaits must not delay later callers for as long as it likes.
+func TestAbandonedRequestEnds(t *testing.T) {
+	for name, c := range map[string]struct {
+		timeouts []time.Duration // of the callers that share the slow request, which starts after 1 s
+		ends     time.Duration
+	}{
+		"before it starts":    {[]time.Duration{time.Millisecond}, time.Second + abandonTime},
+		"while it runs":       {[]time.Duration{2 * time.Second, 9 * time.Second}, 9*time.Second + abandonTime},
+		"not while one waits": {[]time.Duration{2 * time.Second, 2 * time.Hour}, time.Second + time.Hour},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began, takes, ended := time.Now(), time.Second, make(chan time.Duration, 2)
+			g := &Group[int]{Ask: func(ctx context.Context) (int, error) {
+				select {
+				case <-time.After(takes):
+				case <-ctx.Done():
+				}
+				takes = time.Hour
+				ended <- time.Since(began)
+				return 0, nil
+			}}
+			var callers sync.WaitGroup
+			callers.Go(func() { _, _ = g.Do(t.Context()) })
+			synctest.Wait()
+			for _, timeout := range c.timeouts {
+				callers.Go(func() {
+					ctx, cancel := context.WithTimeout(t.Context(), timeout)
+					defer cancel()
+					_, _ = g.Do(ctx)
+				})
+			}
+			<-ended
+			if got := (<-ended).Round(time.Second); got != c.ends {
+				t.Errorf("abandoned %s: the request ended after %v, want %v", name, got, c.ends)
+			}
+			callers.Wait()
+		})
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -230,4 +231,24 @@ func TestLargeResultsKeepMoreSteps(t *testing.T) {
 			t.Errorf("a result with %d entries keeps %d steps, want %d", entries, got, want)
 		}
 	}
+}
+
+// A whole result that the cache cannot hold must not be encoded into a buffer for each agent.
+func TestResultThatIsTooLargeToCacheIsStreamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebService(t)
+		cached, want := w.poll("a", nil)
+		w.store.subscriptions.whole = cache.New[subscription.Sum, []byte](1, 4*len(cached)-1)
+		value, meta, _ := w.store.Read(t.Context(), mvcc.ReadOptions{}, w.q)
+		reply, err := w.store.Differences(w.query, "a", value, meta, subscription.Sum{})
+		if err != nil || reply.Source == nil || reply.Size() != len(cached) || subscription.Sum(reply.Digest[:]) != want.Sum {
+			t.Fatalf("got %+v, %v", reply, err)
+		}
+		if streamed, _ := w.poll("a", nil); !bytes.Equal(streamed, cached) {
+			t.Error("the streamed result differs")
+		}
+		if _, got := w.subscribe("a")(); got.Sum != want.Sum {
+			t.Error("the subscribed result differs")
+		}
+	})
 }
