@@ -143,6 +143,8 @@ func TestUpgrade(t *testing.T) {
 			}
 			if from == all[len(all)-1] {
 				repeatUpgrade(t, "moves", busy, func(t *testing.T, _ uint64) { moveDuringUpgrade(t, released) })
+				repeatUpgrade(t, "large results from an old server", busy, func(t *testing.T, _ uint64) { readLargeResults(t, released, binary(t)) })
+				repeatUpgrade(t, "large results from a new server", busy, func(t *testing.T, _ uint64) { readLargeResults(t, binary(t), released) })
 			}
 			if from.protocol9 {
 				repeatUpgrade(t, "shared node", busy, func(t *testing.T, _ uint64) { upgradeSharedNode(t, released) })
