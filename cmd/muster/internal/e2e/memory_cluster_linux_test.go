@@ -20,41 +20,34 @@ import (
 	"github.com/go-zookeeper/zk"
 	"github.com/miekg/dns"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// protocolServer is a server with a memory limit that serves HTTP, etcd and ZooKeeper clients.
-type protocolServer struct {
+// protocolAgent is an agent with a memory limit that serves HTTP, etcd and ZooKeeper clients.
+type protocolAgent struct {
 	*proctest.Agent
 	t               *testing.T
 	etcd, zookeeper string
 }
 
-func startProtocolServers(t *testing.T, n int) (servers []*protocolServer) {
-	c := newCluster(t, n, 0, "")
+// startProtocolAgents starts a cluster, and returns its agents. The first one has the given role.
+func startProtocolAgents(t *testing.T, c *proctest.Cluster, first role) (agents []*protocolAgent) {
 	etcd, zookeeper := openPort(t, c, "etcd"), openPort(t, c, "zookeeper")
-	for i, a := range c.Servers {
-		a.Name, a.Env = fmt.Sprint("n", i+1), []string{"GOGC=", "GOMEMLIMIT="}
-		servers = append(servers, &protocolServer{a, t, etcd[i], zookeeper[i]})
-		servers[i].start()
+	for i, a := range c.Agents() {
+		agents = append(agents, &protocolAgent{a, t, etcd[i], zookeeper[i]})
+		startCapped(t, a)
 	}
 	c.AwaitHealthy(t)
-	return servers
-}
-
-func (s *protocolServer) start() {
-	s.Start(s.t)
-	if err := unix.Prlimit(s.Pid(), unix.RLIMIT_DATA, &unix.Rlimit{Cur: memoryCap, Max: memoryCap}, nil); err != nil {
-		s.t.Fatal(err)
-	}
+	i := slices.Index(c.Agents(), first.agentOf(t, c))
+	agents[0], agents[i] = agents[i], agents[0]
+	return agents
 }
 
 // call sends an HTTP request and copies the response to out. Any status but 200 is an error.
-func (s *protocolServer) call(method, path string, body io.Reader, out io.Writer) error {
+func (s *protocolAgent) call(method, path string, body io.Reader, out io.Writer) error {
 	request, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+s.Address()+path, body)
 	if err != nil {
 		return err
@@ -74,25 +67,25 @@ func (s *protocolServer) call(method, path string, body io.Reader, out io.Writer
 	return err
 }
 
-func (s *protocolServer) put(key string, value []byte) error {
+func (s *protocolAgent) put(key string, value []byte) error {
 	return s.call("PUT", "/v1/kv/"+key, bytes.NewReader(value), io.Discard)
 }
 
-func (s *protocolServer) dialEtcd() *grpc.ClientConn {
+func (s *protocolAgent) dialEtcd() *grpc.ClientConn {
 	conn, err := grpc.NewClient(s.etcd, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(memoryCap)))
 	s.must(err)
 	s.t.Cleanup(func() { conn.Close() })
 	return conn
 }
 
-func (s *protocolServer) dialZooKeeper() *zk.Conn {
+func (s *protocolAgent) dialZooKeeper() *zk.Conn {
 	conn, _, err := zk.Connect([]string{s.zookeeper}, 20*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)))
 	s.must(err)
 	s.t.Cleanup(conn.Close)
 	return conn
 }
 
-func (s *protocolServer) must(err error) {
+func (s *protocolAgent) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
@@ -107,17 +100,17 @@ func randomBytes(n int) []byte {
 
 func errorOf[T any](_ T, err error) error { return err }
 
-// testAllProtocols sends load through all protocols at once to three servers with a memory limit,
-// and then fills them with data.
+// testAllProtocols sends load through all protocols at once to three servers and a client agent
+// with a memory limit, and then fills the servers with data.
 func testAllProtocols(t *testing.T) {
-	servers, ctx := startProtocolServers(t, 3), t.Context()
-	first := servers[0]
+	agents, ctx := startProtocolAgents(t, newCluster(t, 3, 1, ""), leaderRole), t.Context()
+	first := agents[0]
 	kv, tree := pb.NewKVClient(first.dialEtcd()), first.dialZooKeeper()
 	first.seed(kv, tree)
-	verify := keepAlive(t, servers)
+	verify := keepAlive(t, agents)
 
 	var load sync.WaitGroup
-	for _, s := range servers {
+	for _, s := range agents {
 		s.overload(&load)
 	}
 	load.Wait()
@@ -127,7 +120,7 @@ func testAllProtocols(t *testing.T) {
 	for w := range 12 {
 		writers.Go(func() {
 			for i := 0; ; i++ {
-				if err := servers[w%3].put(fmt.Sprintf("fill/%d/%d", w, i), randomBytes(500_000)); err != nil {
+				if err := agents[w%len(agents)].put(fmt.Sprintf("fill/%d/%d", w, i), randomBytes(500_000)); err != nil {
 					if !strings.Contains(err.Error(), "503") || !strings.Contains(err.Error(), "memory limit of 536870912 bytes") {
 						t.Error(err)
 					}
@@ -151,12 +144,12 @@ func testAllProtocols(t *testing.T) {
 	}
 	first.must(tree.Delete("/queue/"+queueItem(0), -1))
 	first.must(errorOf(kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("/pods/0")})))
-	for _, s := range servers {
+	for _, s := range agents {
 		s.overload(&load)
 	}
 	load.Wait()
 	verify()
-	for _, s := range servers {
+	for _, s := range agents {
 		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.Pid()))
 		t.Log(regexp.MustCompile(`VmData:.*`).FindString(string(status)))
 	}
@@ -165,7 +158,7 @@ func testAllProtocols(t *testing.T) {
 	first.must(err)
 	first.must(first.call("GET", "/v1/snapshot", nil, snapshot))
 	first.must(snapshot.Close())
-	restore := func(s *protocolServer) error {
+	restore := func(s *protocolAgent) error {
 		file, err := os.Open(snapshot.Name())
 		s.must(err)
 		return s.call("PUT", "/v1/snapshot", file, io.Discard)
@@ -173,12 +166,12 @@ func testAllProtocols(t *testing.T) {
 	if err := restore(first); !strings.Contains(fmt.Sprint(err), "not enough memory") {
 		t.Errorf("restoring over the full state: %v", err)
 	}
-	empty := startProtocolServers(t, 1)[0]
+	empty := startProtocolAgents(t, newCluster(t, 1, 0, ""), leaderRole)[0]
 	empty.must(restore(empty))
-	last := servers[2]
+	last := agents[2]
 	last.Kill(t)
-	last.start()
-	for _, s := range append(servers, empty) {
+	startCapped(t, last.Agent)
+	for _, s := range append(agents, empty) {
 		eventually(t, settleLimit, "the data is there", func(context.Context) error { return s.call("GET", "/v1/kv/fill/0/0", nil, io.Discard) })
 	}
 
@@ -192,7 +185,7 @@ func testAllProtocols(t *testing.T) {
 func queueItem(i int) string { return fmt.Sprintf("item-%0120d", i) }
 
 // seed stores 20 MB of etcd keys, 10 MB of Consul keys and a znode with 2.5 MB of child names.
-func (s *protocolServer) seed(kv pb.KVClient, tree *zk.Conn) {
+func (s *protocolAgent) seed(kv pb.KVClient, tree *zk.Conn) {
 	open := zk.WorldACL(zk.PermAll)
 	s.must(errorOf(tree.Create("/queue", nil, 0, open)))
 	for batch := range 20 {
@@ -212,7 +205,7 @@ func (s *protocolServer) seed(kv pb.KVClient, tree *zk.Conn) {
 }
 
 // overload starts the heaviest ordinary loads. The server may refuse any of them, but not all reads of a kind.
-func (s *protocolServer) overload(load *sync.WaitGroup) {
+func (s *protocolAgent) overload(load *sync.WaitGroup) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var all sync.WaitGroup
 	run := func(name string, n int, request func(i int) error) {
@@ -267,15 +260,15 @@ func (s *protocolServer) overload(load *sync.WaitGroup) {
 	})
 }
 
-// keepAlive renews an etcd lease, a Consul session and a ZooKeeper session at each server, and
+// keepAlive renews an etcd lease, a Consul session and a ZooKeeper session at each agent, and
 // measures the latency of DNS queries. The returned function stops the renewals, and fails the test
 // if a lease or session has expired.
-func keepAlive(t *testing.T, servers []*protocolServer) (verify func()) {
+func keepAlive(t *testing.T, agents []*protocolAgent) (verify func()) {
 	ctx, stop := context.WithCancel(t.Context())
 	var tasks sync.WaitGroup
 	t.Cleanup(tasks.Wait)
-	latencies := make([][]time.Duration, len(servers))
-	for i, s := range servers {
+	latencies := make([][]time.Duration, len(agents))
+	for i, s := range agents {
 		leases, tree := pb.NewLeaseClient(s.dialEtcd()), s.dialZooKeeper()
 		lease, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 10})
 		s.must(err)
@@ -295,7 +288,7 @@ func keepAlive(t *testing.T, servers []*protocolServer) (verify func()) {
 					case <-time.After(interval):
 					}
 					if err := step(); err != nil {
-						t.Errorf("server %d: %v", i, err)
+						t.Errorf("%s: %v", s.Name, err)
 						return
 					}
 				}
@@ -311,7 +304,7 @@ func keepAlive(t *testing.T, servers []*protocolServer) (verify func()) {
 			return err
 		})
 		every(20*time.Millisecond, func() error {
-			_, took, err := (&dns.Client{Timeout: settleLimit}).Exchange(new(dns.Msg).SetQuestion("n1.node.consul.", dns.TypeA), s.DNSAddress())
+			_, took, err := (&dns.Client{Timeout: settleLimit}).Exchange(new(dns.Msg).SetQuestion("s1.node.consul.", dns.TypeA), s.DNSAddress())
 			latencies[i] = append(latencies[i], took)
 			return err
 		})

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-
-	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // A client leaks more connections than the limit per address allows. An agent with little memory
@@ -20,6 +18,10 @@ func TestMemoryLimitLeakedConnections(t *testing.T) {
 	if !*memoryTest {
 		t.Skip("enable with -memory")
 	}
+	forEachRole(t, testLeakedConnections)
+}
+
+func testLeakedConnections(t *testing.T, via role) {
 	const limit, connections = 128 << 20, 2100
 	const header = " HTTP/1.1\r\nHost: 127.0.0.1\r\n"
 	for name, request := range map[string]string{
@@ -32,9 +34,12 @@ func TestMemoryLimitLeakedConnections(t *testing.T) {
 		"stalled uploads":    "PUT /v1/kv/#" + header + "Content-Length: 500000\r\n\r\n" + strings.Repeat("a", 30_000),
 	} {
 		t.Run(name, func(t *testing.T) {
-			settings := proctest.NewConfig(t, fmt.Sprintf("limits { memory_bytes = %d }", limit))
-			settings.Env = []string{"GOGC=", "GOMEMLIMIT="}
-			a := startServer(t, settings)
+			c := via.newCluster(t, fmt.Sprintf("limits { memory_bytes = %d }", limit))
+			for _, a := range c.Agents() {
+				a.Env = defaultCollector
+			}
+			c.Start(t)
+			a := via.agentOf(t, c)
 			var status atomic.Int64
 			status.Store(http.StatusOK)
 			target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
@@ -71,10 +76,12 @@ func TestMemoryLimitLeakedConnections(t *testing.T) {
 			status.Store(http.StatusOK)
 			expectPorts(t, a, "web.service.consul.", 80)
 
-			used := usageOf(t, a.Pid())
-			peak := used.peak - (used.resident - used.anonymous) // the kernel can reclaim the pages of the program's file
-			if t.Logf("the agent used at most %d MiB, or %d MiB with mapped files", peak>>20, used.peak>>20); peak > limit {
-				t.Error("the agent has exceeded its memory limit")
+			for _, a := range c.Agents() {
+				used := usageOf(t, a.Pid())
+				peak := used.peak - (used.resident - used.anonymous) // the kernel can reclaim the pages of the program's file
+				if t.Logf("%s used at most %d MiB, or %d MiB with mapped files", a.Name, peak>>20, used.peak>>20); peak > limit {
+					t.Errorf("%s has exceeded its memory limit", a.Name)
+				}
 			}
 		})
 	}

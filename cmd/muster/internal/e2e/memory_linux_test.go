@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -17,7 +18,6 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
-	"golang.org/x/sys/unix"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
@@ -30,23 +30,32 @@ const (
 	memoryToken       = "5e1f0c1a-7b52-4c0e-9d3a-2f6b8a4c7e10"
 )
 
-// TestMemoryLimit sends every route its most expensive requests, 16 at once, with and without a
-// token. A server whose memory is capped must survive them and keep answering DNS queries.
+// TestMemoryLimit sends heavy loads to agents whose memory is capped. The agents must survive the
+// loads and keep answering DNS queries.
 func TestMemoryLimit(t *testing.T) {
 	if !*memoryTest {
 		t.Skip("enable with -memory")
 	}
 	t.Run("all protocols", testAllProtocols)
-	t.Run("stores in turn", testStoresInTurn)
+	forEachRole(t, func(t *testing.T, via role) {
+		t.Run("stores in turn", func(t *testing.T) { testStoresInTurn(t, via) })
+		t.Run("recursive reads", func(t *testing.T) { testRecursiveReads(t, via) })
+		t.Run("watchers", func(t *testing.T) { testWatchers(t, via) })
+		testRoutes(t, via)
+	})
+}
+
+// testRoutes sends every route its most expensive requests, 16 at once, with and without a token.
+func testRoutes(t *testing.T, via role) {
 	routes := documentedRoutes(t)
 	// A server has to keep the data of every write that it accepts, which would use up its memory.
-	// Each route with a body therefore gets its own server, on which the earlier examples have run.
+	// Each route with a body therefore gets its own cluster, on which the earlier examples have run.
 	for i, route := range routes {
 		if route.example.body == "" {
 			continue
 		}
 		t.Run(strings.ReplaceAll(route.name, "/", "."), func(t *testing.T) {
-			s := startCappedServer(t)
+			s := startCappedAgent(t, via, "")
 			for _, earlier := range routes[:i] {
 				s.runExample(earlier)
 			}
@@ -55,7 +64,7 @@ func TestMemoryLimit(t *testing.T) {
 		})
 	}
 	t.Run("without a body", func(t *testing.T) {
-		s := startCappedServer(t)
+		s := startCappedAgent(t, via, "")
 		for _, route := range routes {
 			if route.example.body == "" {
 				s.stress(route)
@@ -64,7 +73,7 @@ func TestMemoryLimit(t *testing.T) {
 		}
 	})
 	t.Run("large responses", func(t *testing.T) {
-		s := startCappedServer(t)
+		s := startCappedAgent(t, via, "")
 		s.fill()
 		for _, route := range routes {
 			if r := s.localize(route).example; r.method == http.MethodGet {
@@ -78,7 +87,7 @@ func TestMemoryLimit(t *testing.T) {
 		}
 	})
 	t.Run("repeated trees", func(t *testing.T) {
-		s := startCappedServer(t)
+		s := startCappedAgent(t, via, "")
 		s.fill()
 		for _, key := range []string{largeKeys, smallKeys} {
 			txn := apiRequest{method: "PUT", path: "/v1/txn"}
@@ -96,42 +105,48 @@ func TestMemoryLimit(t *testing.T) {
 	})
 }
 
-// cappedServer is a server process with default-deny ACLs and memoryCap bytes of memory.
-type cappedServer struct {
+// cappedAgent is the agent that receives a load. All agents of its cluster have default-deny ACLs
+// and memoryCap bytes of memory.
+type cappedAgent struct {
 	*proctest.Agent
+	all  []*proctest.Agent // the cluster's agents, including this one
 	t    *testing.T
 	http *http.Client
-	ids  []string // pairs of an ID in the reference and the ID on this server
-	peak int      // MiB counted against the cap
+	ids  []string // pairs of an ID in the reference and the ID in this cluster
+	peak int      // the most MiB that any agent has had counted against the cap
 }
 
-func startCappedServer(t *testing.T) *cappedServer {
-	settings := proctest.NewConfig(t, fmt.Sprintf(`encrypt = "b2xkIGV4YW1wbGUga2V5IQ=="
-acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q } }`, memoryToken))
-	settings.Env = []string{"GOGC=", "GOMEMLIMIT="} // the cap must hold with the defaults
-	s := &cappedServer{Agent: startServer(t, settings), t: t}
-	s.http = &http.Client{Transport: &http.Transport{DisableCompression: true, DisableKeepAlives: true}, Timeout: 5 * time.Minute}
-	if err := unix.Prlimit(s.Pid(), unix.RLIMIT_DATA, &unix.Rlimit{Cur: memoryCap, Max: memoryCap}, nil); err != nil {
-		t.Fatal(err)
+// startCappedAgent starts a cluster with the additional configuration hcl, and returns the agent
+// that has the given role.
+func startCappedAgent(t *testing.T, via role, hcl string) *cappedAgent {
+	c := via.newCluster(t, fmt.Sprintf(`encrypt = "b2xkIGV4YW1wbGUga2V5IQ=="
+acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q } }
+%s`, memoryToken, hcl))
+	for _, a := range c.Agents() {
+		a.Token = memoryToken
+		startCapped(t, a)
 	}
-	expectPorts(t, s.Agent, "consul.service.consul.", uint16(settings.Ports.Server))
+	c.AwaitHealthy(t)
+	s := &cappedAgent{Agent: via.agentOf(t, c), all: c.Agents(), t: t}
+	s.http = &http.Client{Transport: &http.Transport{DisableCompression: true, DisableKeepAlives: true}, Timeout: 5 * time.Minute}
+	eventually(t, settleLimit, "the agent's node is in DNS", func(context.Context) error { return s.queryDNS() })
 	return s
 }
 
-func (s *cappedServer) send(r apiRequest, token string) (*http.Response, error) {
+func (s *cappedAgent) send(r apiRequest, token string) (*http.Response, error) {
 	request, err := http.NewRequest(r.method, "http://"+s.Address()+r.path, strings.NewReader(r.body))
 	if err != nil {
 		return nil, err
 	}
 	maps.Copy(request.Header, r.header)
-	if !strings.HasPrefix(r.path, "/v1/agent/leave") { // which would stop the server
+	if !strings.HasPrefix(r.path, "/v1/agent/leave") { // which would stop the agent
 		request.Header.Set("X-Consul-Token", token)
 	}
 	return s.http.Do(request)
 }
 
 // write sends one request with the management token.
-func (s *cappedServer) write(r apiRequest) (status int, body string) {
+func (s *cappedAgent) write(r apiRequest) (status int, body string) {
 	response, err := s.send(r, memoryToken)
 	if err != nil {
 		s.t.Fatal(err)
@@ -144,15 +159,15 @@ func (s *cappedServer) write(r apiRequest) (status int, body string) {
 	return response.StatusCode, string(text)
 }
 
-// localize makes an example refer to this server's objects and ports.
-func (s *cappedServer) localize(r documentedRoute) documentedRoute {
+// localize makes an example refer to this agent's objects and ports.
+func (s *cappedAgent) localize(r documentedRoute) documentedRoute {
 	r.example.path = regexp.MustCompile(`127\.[\d.]+:\d+`).ReplaceAllString(
 		strings.NewReplacer(s.ids...).Replace(r.example.path), fmt.Sprint("127.0.0.1:", s.Ports.LAN))
 	return r
 }
 
 // runExample creates the objects that later examples refer to. Examples that need a cluster fail.
-func (s *cappedServer) runExample(r documentedRoute) {
+func (s *cappedAgent) runExample(r documentedRoute) {
 	if r.example.method == http.MethodGet {
 		return
 	}
@@ -163,7 +178,7 @@ func (s *cappedServer) runExample(r documentedRoute) {
 	}
 }
 
-func (s *cappedServer) stress(r documentedRoute) {
+func (s *cappedAgent) stress(r documentedRoute) {
 	kinds := s.localize(r).worstRequests()
 	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 		for requests := range slices.Chunk(kinds[kind], memoryConcurrency) {
@@ -174,8 +189,8 @@ func (s *cappedServer) stress(r documentedRoute) {
 }
 
 // burst sends n requests at once and queries DNS during and after them. No response is read until
-// all have started, so the server has to hold them simultaneously.
-func (s *cappedServer) burst(name, token string, n int, requests ...apiRequest) {
+// all have started, so the agent has to hold them simultaneously.
+func (s *cappedAgent) burst(name, token string, n int, requests ...apiRequest) {
 	var started, finished sync.WaitGroup
 	started.Add(n)
 	for i := range n {
@@ -184,7 +199,7 @@ func (s *cappedServer) burst(name, token string, n int, requests ...apiRequest) 
 			response, err := s.send(r, token)
 			started.Done()
 			if err != nil {
-				// A server may reset the connection when it rejects a request without reading its body,
+				// An agent may reset the connection when it rejects a request without reading its body,
 				// or when a megabyte of headers exceeds the header timeout on a busy machine.
 				if r.body == "" && r.header == nil || os.IsTimeout(err) {
 					s.t.Errorf("%s: %.200v", name, errors.Unwrap(err))
@@ -200,23 +215,30 @@ func (s *cappedServer) burst(name, token string, n int, requests ...apiRequest) 
 	during := s.queryDNS()
 	finished.Wait()
 	if err := cmp.Or(during, s.queryDNS()); err != nil {
-		s.t.Fatalf("%s: the server does not answer DNS queries: %v", name, err)
+		s.t.Fatalf("%s: the agent does not answer DNS queries: %v", name, err)
 	}
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.Pid()))
-	_, rest, _ := strings.Cut(string(status), "VmData:")
-	var kib int
-	if _, err := fmt.Sscan(rest, &kib); err != nil {
-		s.t.Fatalf("%s: the server has exited", name)
-	}
-	if kib>>10 > s.peak {
-		s.peak = kib >> 10
-		s.t.Logf("peak of %d MiB: %s", s.peak, name)
+	s.checkAgents(name)
+}
+
+// checkAgents ends the test if the named load has killed any agent, and logs new peaks of memory use.
+func (s *cappedAgent) checkAgents(name string) {
+	for _, a := range s.all {
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", a.Pid()))
+		_, rest, _ := strings.Cut(string(status), "VmData:")
+		var kib int
+		if _, err := fmt.Sscan(rest, &kib); err != nil {
+			s.t.Fatalf("%s: %s has exited", name, a.Name)
+		}
+		if kib>>10 > s.peak {
+			s.peak = kib >> 10
+			s.t.Logf("peak of %d MiB at %s: %s", s.peak, a.Name, name)
+		}
 	}
 }
 
-func (s *cappedServer) queryDNS() error {
+func (s *cappedAgent) queryDNS() error {
 	client := &dns.Client{Timeout: settleLimit}
-	reply, _, err := client.Exchange(new(dns.Msg).SetQuestion("n1.node.consul.", dns.TypeA), s.DNSAddress())
+	reply, _, err := client.Exchange(new(dns.Msg).SetQuestion(s.Name+".node.consul.", dns.TypeA), s.DNSAddress())
 	if err == nil && len(reply.Answer) == 0 {
 		err = fmt.Errorf("got %s without an address", dns.RcodeToString[reply.Rcode])
 	}
@@ -228,7 +250,7 @@ var largeKeys, smallKeys = "app/" + strings.Repeat("a", 996), strings.Repeat("b"
 
 // fill stores 30 MB under the names that the examples read. The checks of a node are repeated
 // for each of its instances, which makes responses of hundreds of megabytes.
-func (s *cappedServer) fill() {
+func (s *cappedAgent) fill() {
 	put := func(path, format string, args ...any) {
 		if status, body := s.write(apiRequest{method: "PUT", path: path, body: fmt.Sprintf(format, args...)}); status != http.StatusOK {
 			s.t.Fatalf("PUT %s: %d %s", path, status, body)

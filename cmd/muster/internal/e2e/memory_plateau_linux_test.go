@@ -13,14 +13,14 @@ import (
 )
 
 // TestMemoryLimitWithNewNames repeatedly registers a service under a new name, and looks each name
-// up once. The results add up to more than the agents' memory limit, so the agents must not keep
-// them all.
+// up once at the leader, a follower and a client agent. The results add up to more than the agents'
+// memory limit, so the agents must not keep them all.
 func TestMemoryLimitWithNewNames(t *testing.T) {
 	if !*memoryTest {
 		t.Skip("enable with -memory")
 	}
 	const limit, releases, instances = 128 << 20, 150, 50
-	f := proctest.NewCluster(t, 1, 1, fmt.Sprintf("enable_debug = true\nlimits { memory_bytes = %d }", limit))
+	f := proctest.NewCluster(t, 2, 1, fmt.Sprintf("enable_debug = true\nlimits { memory_bytes = %d }", limit))
 	f.Start(t)
 	var heaps [2][]int
 	for round := range heaps {
@@ -41,11 +41,11 @@ func TestMemoryLimitWithNewNames(t *testing.T) {
 			heaps[round] = append(heaps[round], liveHeap(t, a))
 		}
 	}
-	for i, role := range []string{"server", "client agent"} {
+	for i, a := range f.Agents() {
 		before, after := heaps[0][i], heaps[1][i]
-		t.Logf("the %s's heap: %d MiB, then %d MiB", role, before>>20, after>>20)
+		t.Logf("%s's heap: %d MiB, then %d MiB", a.Name, before>>20, after>>20)
 		if after > before+limit/12 || after > limit/2 {
-			t.Errorf("the %s's heap has reached no plateau below half of its limit", role)
+			t.Errorf("%s's heap has reached no plateau below half of its limit", a.Name)
 		}
 	}
 }

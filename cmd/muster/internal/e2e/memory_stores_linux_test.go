@@ -25,7 +25,7 @@ type fillable struct {
 	clear func(count int) error
 }
 
-func fillableStores(s *protocolServer) []fillable {
+func fillableStores(s *protocolAgent) []fillable {
 	const size = 400_000
 	ctx, kv, tree := s.t.Context(), pb.NewKVClient(s.dialEtcd()), s.dialZooKeeper()
 	return []fillable{{
@@ -57,7 +57,7 @@ func fillableStores(s *protocolServer) []fillable {
 
 // rollout replaces the instances of a service one by one, and knows which addresses DNS must return.
 type rollout struct {
-	servers []*protocolServer
+	agents  []*protocolAgent
 	healthy []int
 	next    int
 }
@@ -65,14 +65,14 @@ type rollout struct {
 func rolloutAddress(i int) string { return fmt.Sprintf("10.0.%d.%d", i/250, 1+i%250) }
 
 func (r *rollout) send(instance int, path, body string) {
-	s := r.servers[instance%len(r.servers)]
+	s := r.agents[instance%len(r.agents)]
 	s.must(s.call("PUT", path, strings.NewReader(body), io.Discard))
 	var want []string
 	for _, i := range r.healthy {
 		want = append(want, rolloutAddress(i))
 	}
 	slices.Sort(want)
-	for _, s := range r.servers {
+	for _, s := range r.agents {
 		eventually(s.t, settleLimit, "DNS follows "+path, func(context.Context) error {
 			reply, _, err := (&dns.Client{Net: "tcp"}).Exchange(new(dns.Msg).SetQuestion("web.service.consul.", dns.TypeA), s.DNSAddress())
 			if err != nil {
@@ -103,7 +103,7 @@ func (r *rollout) step() {
 }
 
 // stallBackup starts to download a snapshot and never reads past its first bytes.
-func (s *protocolServer) stallBackup() {
+func (s *protocolAgent) stallBackup() {
 	conn, err := net.Dial("tcp", s.Address())
 	s.must(err)
 	s.t.Cleanup(func() { conn.Close() })
@@ -115,12 +115,12 @@ func (s *protocolServer) stallBackup() {
 	}
 }
 
-// testStoresInTurn fills each store in turn on three servers with a memory limit. Meanwhile, a
-// service's instances are being replaced, and stalled snapshot downloads keep the previous data in
-// memory.
-func testStoresInTurn(t *testing.T) {
-	servers := startProtocolServers(t, 3)
-	first, r := servers[0], &rollout{servers: servers}
+// testStoresInTurn fills each store in turn on three servers with a memory limit, through an agent
+// with the given role. Meanwhile, a service's instances are being replaced, and stalled snapshot
+// downloads keep the previous data in memory.
+func testStoresInTurn(t *testing.T, via role) {
+	agents := startProtocolAgents(t, newCluster(t, 3, via.clients, ""), via)
+	first, r := agents[0], &rollout{agents: agents}
 	for _, store := range fillableStores(first) {
 		count := 0
 		for ; store.put(count) == nil; count++ {
@@ -131,7 +131,7 @@ func testStoresInTurn(t *testing.T) {
 		if err := first.put("refused", nil); count < 400 || !strings.Contains(fmt.Sprint(err), "bytes in the "+store.name+" store") {
 			t.Fatalf("%s took %d values, and the next write returned %v", store.name, count, err)
 		}
-		for _, s := range servers {
+		for _, s := range agents {
 			s.stallBackup()
 			r.step()
 			r.step()
@@ -145,7 +145,7 @@ func testStoresInTurn(t *testing.T) {
 	first.must(err)
 	first.must(first.call("GET", "/v1/snapshot", nil, file))
 	first.must(errorOf(file.Seek(0, io.SeekStart)))
-	empty := startProtocolServers(t, 1)[0]
+	empty := startProtocolAgents(t, newCluster(t, 1, 0, ""), leaderRole)[0]
 	empty.must(empty.call("PUT", "/v1/snapshot", file, io.Discard))
 	empty.must(empty.call("GET", "/v1/kv/fill/399", nil, io.Discard))
 }

@@ -40,15 +40,17 @@ func TestMemoryLimitTwoTeams(t *testing.T) {
 	if !*memoryTest {
 		t.Skip("enable with -memory")
 	}
-	c := proctest.NewCluster(t, 3, 0, fmt.Sprintf(`shared_node = "apps"
-acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q } }
+	c := proctest.NewCluster(t, 3, 1, fmt.Sprintf(`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q } }
 limits { memory_bytes = %d request_limits { mode = "enforcing" read_rate = 100 write_rate = 30 } }`, memoryToken, teamsMemory))
 	c.RaftMultiplier = 0
-	for _, s := range c.Servers {
-		s.Token, s.Env = memoryToken, []string{"GOGC=", "GOMEMLIMIT="}
+	for _, a := range c.Agents() {
+		a.Token, a.Env = memoryToken, defaultCollector
 	}
-	etcdPort := proctest.FreePorts(t).HTTP
-	c.Servers[0].HCL = fmt.Sprintf("ports { etcd = %d }", etcdPort)
+	for _, s := range c.Servers {
+		s.HCL = `shared_node = "apps"`
+	}
+	c.Clients[0].HCL = "limits { http_max_conns_per_client = 0 }" // as on a shared node
+	etcd := openPort(t, c, "etcd")
 	c.Start(t)
 	web, batch := newTeam(t, c, "web", 1), newTeam(t, c, "batch", 2)
 	web.watchMemory()
@@ -60,7 +62,8 @@ limits { memory_bytes = %d request_limits { mode = "enforcing" read_rate = 100 w
 	batch.hangChecks()
 	batch.releaseNewNames()
 	batch.exceedRates(c.Leader(t))
-	batch.holdEtcdWatches(etcdPort)
+	batch.holdEtcdWatches(etcd[0])
+	batch.holdEtcdWatches(etcd[len(etcd)-1]) // the client agent
 	batch.holdConnections()
 
 	retire, began := func(int) {}, time.Now()
@@ -83,7 +86,8 @@ limits { memory_bytes = %d request_limits { mode = "enforcing" read_rate = 100 w
 // use the token.
 type team struct {
 	t        *testing.T
-	servers  []*proctest.Agent
+	servers  []*proctest.Agent // they manage the shared node, so registrations go to them
+	agents   []*proctest.Agent // the servers and a client agent
 	token    string
 	http     *http.Client
 	turn     atomic.Int64
@@ -92,7 +96,7 @@ type team struct {
 
 func newTeam(t *testing.T, c *proctest.Cluster, name string, number int) *team {
 	// Without keep-alives, each request must get past the connection limits.
-	m := &team{t: t, servers: c.Servers, token: memoryToken, http: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
+	m := &team{t: t, servers: c.Servers, agents: c.Agents(), token: memoryToken, http: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
 	rules := `session_prefix "" { policy = "write" } node_prefix "" { policy = "read" }`
 	for _, resource := range []string{"service", "node", "key", "etcd_key"} {
 		rules += fmt.Sprintf(` %s_prefix %q { policy = "write" }`, resource, name)
@@ -155,9 +159,9 @@ func (m *team) repeat(pause time.Duration, step func(n int)) (stop func()) {
 	return func() { cancel(); running.Wait() }
 }
 
-// watchMemory fails the test if a server exits, or uses more than a container with its limit could.
+// watchMemory fails the test if an agent exits, or uses more than a container with its limit could.
 func (m *team) watchMemory() {
-	for _, s := range m.servers {
+	for _, s := range m.agents {
 		peak := 0
 		m.t.Cleanup(func() {
 			if m.t.Logf("%s used at most %d MiB", s.Name, peak>>20); peak == 0 || peak > teamsMemory || !s.Running() {
@@ -199,7 +203,7 @@ func (m *team) deploy(n int) (port int, retire func(successor int)) {
 func (m *team) expectDNS(ports ...int) {
 	m.t.Helper()
 	began := time.Now()
-	for _, s := range m.servers {
+	for _, s := range m.agents {
 		awaitPorts(m.t, s, teamsDNSDelay-time.Since(began), "web", ports...)
 	}
 	m.t.Logf("DNS was exact after %v", time.Since(began).Round(time.Millisecond))
@@ -214,15 +218,15 @@ func (m *team) exceedRates(leader *proctest.Agent) {
 		m.repeat(100*time.Millisecond, func(int) { m.send(leader, m.token, "PUT", "kv/batch/counter", "x") })
 		m.repeat(100*time.Millisecond, func(n int) {
 			for _, token := range []string{"", fmt.Sprint("invented-", n)} {
-				m.send(m.servers[0], token, "GET", "health/service/web?stale", "")
+				m.send(m.agents[n%len(m.agents)], token, "GET", "health/service/web?stale", "")
 			}
 		})
 	}
 }
 
 // holdEtcdWatches creates watches until the server refuses one.
-func (m *team) holdEtcdWatches(port int) {
-	conn, err := grpc.NewClient(fmt.Sprint("127.0.0.1:", port), grpc.WithTransportCredentials(insecure.NewCredentials()))
+func (m *team) holdEtcdWatches(address string) {
+	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -242,11 +246,11 @@ func (m *team) holdEtcdWatches(port int) {
 	}
 }
 
-// holdConnections opens more idle connections than each server allows, and then keeps adding
-// blocking queries. A server at its limit closes a connection that has been idle for a second, or
+// holdConnections opens more idle connections than each agent allows, and then keeps adding
+// blocking queries. An agent at its limit closes a connection that has been idle for a second, or
 // the new connection if there is none.
 func (m *team) holdConnections() {
-	for _, s := range m.servers {
+	for _, s := range m.agents {
 		var closed atomic.Bool
 		for range 2100 {
 			conn, err := net.Dial("tcp", s.Address())
@@ -290,7 +294,7 @@ func (m *team) releaseNewNames() {
 		if status, _ := m.send(m.next(), m.token, "PUT", "txn", "["+strings.Join(ops, ",")+"]"); status != http.StatusOK {
 			return
 		}
-		if status, _ := m.send(m.servers[1], m.token, "GET", fmt.Sprint("health/service/batch-", n), ""); status == http.StatusOK {
+		if status, _ := m.send(m.agents[n%len(m.agents)], m.token, "GET", fmt.Sprint("health/service/batch-", n), ""); status == http.StatusOK {
 			releases++
 		}
 	})
