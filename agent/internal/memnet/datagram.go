@@ -62,6 +62,10 @@ func (p *PacketConn) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error
 	if target == nil || target.host.dead || p.host.dead {
 		return len(b), nil
 	}
+	if limit := n.datagramLimits[link{p.host.name, target.host.name}]; limit > 0 && len(b) > limit {
+		n.traffic.Oversized++
+		return len(b), nil
+	}
 	for _, delay := range n.datagramDelays(p.host, target.host) {
 		target.deliver(message{bytes.Clone(b), now.Add(delay), p.at})
 	}

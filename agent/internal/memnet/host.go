@@ -141,7 +141,7 @@ func (h *Host) handshake(ctx context.Context, to netip.AddrPort) error {
 	n.traffic.Dials++
 	done := time.Now().Add(n.segmentDelay(h, peer, resendHandshake) + n.segmentDelay(peer, h, resendHandshake))
 	for {
-		until := later(done, n.downUntil(h, peer))
+		until := later(later(done, n.firewalls[link{h.name, peer.name}]), n.downUntil(h, peer))
 		switch err := ctx.Err(); {
 		case h.dead:
 			return dialError(to, os.NewSyscallError("connect", syscall.ENETDOWN))
@@ -159,7 +159,7 @@ func (h *Host) handshake(ctx context.Context, to netip.AddrPort) error {
 // connect creates a stream and returns this host's end.
 func (h *Host) connect(peer *Host, to netip.AddrPort) *Conn {
 	from := h.address(0)
-	near := &Conn{inbox: inbox{host: h}, local: from, remote: to}
+	near := &Conn{inbox: inbox{host: h}, local: from, remote: to, dialed: true}
 	near.peer = &Conn{inbox: inbox{host: peer}, local: to, remote: from, peer: near}
 	h.network.conns = append(h.network.conns, near, near.peer)
 	return near

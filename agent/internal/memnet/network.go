@@ -38,22 +38,25 @@ var forever = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 type Network struct {
 	latency time.Duration
 
-	mu         sync.Mutex // also guards all hosts and sockets
-	random     *rand.Rand
-	conditions Conditions
-	down       map[link]time.Time // when each cut ends
-	mended     signal
-	owners     map[netip.AddrPort]*Host // the last host that used each address
-	listeners  map[netip.AddrPort]*listener
-	sockets    map[netip.AddrPort]*PacketConn
-	conns      []*Conn           // both ends of all open streams, oldest first
-	ports      int               // how many ephemeral ports were assigned
-	inodes     uint32            // how many listeners were opened
-	peers      map[string]string // the address of each [Peer], by name
-	rates      map[string]int    // bandwidth limit in bytes per second, by receiving host
-	sizeLimits map[link]sizeLimit
-	received   map[string]int // bytes read from streams, by host name
-	traffic    Traffic
+	mu             sync.Mutex // also guards all hosts and sockets
+	random         *rand.Rand
+	conditions     Conditions
+	down           map[link]time.Time // when each cut ends
+	mended         signal
+	owners         map[netip.AddrPort]*Host // the last host that used each address
+	listeners      map[netip.AddrPort]*listener
+	sockets        map[netip.AddrPort]*PacketConn
+	conns          []*Conn           // both ends of all open streams, oldest first
+	ports          int               // how many ephemeral ports were assigned
+	inodes         uint32            // how many listeners were opened
+	peers          map[string]string // the address of each [Peer], by name
+	rates          map[string]int    // bandwidth limit in bytes per second, by receiving host
+	sizeLimits     map[link]sizeLimit
+	datagramLimits map[link]int           // the size of the largest datagram that passes
+	distances      map[link]time.Duration // the one-way delay that is added to the latency
+	firewalls      map[link]time.Time     // until when one host cannot open streams to the other
+	received       map[string]int         // bytes read from streams, by host name
+	traffic        Traffic
 }
 
 // link identifies the traffic from one host to another, in that direction only.
@@ -80,6 +83,7 @@ func New(seed uint64, latency time.Duration) *Network {
 		latency: latency, down: map[link]time.Time{}, owners: map[netip.AddrPort]*Host{},
 		listeners: map[netip.AddrPort]*listener{}, sockets: map[netip.AddrPort]*PacketConn{},
 		peers: map[string]string{}, rates: map[string]int{}, sizeLimits: map[link]sizeLimit{}, received: map[string]int{},
+		datagramLimits: map[link]int{}, distances: map[link]time.Duration{}, firewalls: map[link]time.Time{},
 	}
 	n.Seed(seed)
 	return n
@@ -111,6 +115,29 @@ func (n *Network) CutFor(from, to string, d time.Duration) {
 			c.stalled = later(c.stalled, until.Add(n.upTo(Retransmission)))
 		}
 	}
+}
+
+// Firewall blocks the streams that one host opens to another, for the duration d. Dials wait, and
+// the streams that the host has already opened stall in both directions. Unlike a cut, a firewall
+// lets datagrams pass, and also the streams that the other host opens.
+func (n *Network) Firewall(from, to string, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	l, until := link{from, to}, time.Now().Add(d)
+	n.firewalls[l] = later(n.firewalls[l], until)
+	for _, c := range n.conns {
+		if c.dialed && c.peer.inbound() == l {
+			c.stalled, c.peer.stalled = later(c.stalled, until), later(c.peer.stalled, until)
+		}
+	}
+}
+
+// SetDistance adds roundTrip to the round-trip time between two hosts, for all later traffic.
+// [Network.Heal] does not undo it.
+func (n *Network) SetDistance(a, b string, roundTrip time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.distances[link{a, b}], n.distances[link{b, a}] = roundTrip/2, roundTrip/2
 }
 
 // Mend undoes a [Network.Cut].
@@ -210,7 +237,9 @@ func (n *Network) between(a, b *Host) Conditions {
 	if a.observer || b.observer {
 		return Conditions{}
 	}
-	return n.conditions
+	c := n.conditions
+	c.Delay += n.distances[link{a.name, b.name}]
+	return c
 }
 
 func (n *Network) datagramDelays(from, to *Host) []time.Duration {

@@ -90,6 +90,7 @@ type Conn struct {
 	inbox
 	local, remote netip.AddrPort
 	peer          *Conn
+	dialed        bool // whether this end has opened the stream
 
 	stalled time.Time // no data arrives before this time
 	busy    time.Time // when the last throttled data arrives

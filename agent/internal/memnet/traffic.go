@@ -11,6 +11,9 @@ type Traffic struct {
 	// Datagrams counts the datagrams sent. Lost counts those that a cut or [Conditions.Loss]
 	// dropped.
 	Datagrams, Lost int
+	// Oversized counts the datagrams that [Network.LimitDatagrams] dropped. The other counts of
+	// datagrams omit them.
+	Oversized int
 }
 
 // Traffic returns the totals since [New].
@@ -47,6 +50,14 @@ func (n *Network) LimitSize(from, to string, bytes int, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.sizeLimits[link{from, to}] = sizeLimit{bytes, time.Now().Add(d)}
+}
+
+// LimitDatagrams drops the datagrams from one host to another whose payload is larger than bytes, as
+// a tunnel with a small MTU does. Zero removes the limit. [Network.Heal] does not remove it.
+func (n *Network) LimitDatagrams(from, to string, bytes int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.datagramLimits[link{from, to}] = bytes
 }
 
 // throttledSegment is the most data that arrives at once on a throttled stream.

@@ -56,3 +56,31 @@ func TestPeersDialByName(t *testing.T) {
 		p.expect(far, "again", latency, nil)
 	})
 }
+
+func TestDistanceAndDatagramLimit(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.SetDistance("a", "b", 2*time.Second)
+		p.LimitDatagrams("a", "b", 5)
+		p.write(p.send, "larger")
+		p.write(p.send, "small")
+		p.expect(p.recv, "small", time.Second+latency, nil)
+		p.write(p.far, "back")
+		p.expect(p.near, "back", time.Second+latency, nil)
+		if got := p.Traffic().Oversized; got != 1 {
+			t.Errorf("%d datagrams were too large, want 1", got)
+		}
+	})
+}
+
+func TestFirewallBlocksOnlyTheStreamsOfOneHost(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.Firewall("b", "a", time.Hour)
+		p.write(p.far, "passes")
+		p.expect(p.near, "passes", latency, nil)
+		p.Firewall("a", "b", time.Minute)
+		p.write(p.send, "datagram")
+		p.expect(p.recv, "datagram", latency, nil)
+		p.write(p.far, "held")
+		p.expect(p.near, "held", time.Minute-latency, nil)
+	})
+}
