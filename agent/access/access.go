@@ -16,7 +16,8 @@ import (
 
 // lookupTimeout bounds two waits: a server's wait for a usable view of the state, and any agent's
 // wait for the leader to look up an unknown token. It is short because the agent's local endpoints
-// must also respond while there is no leader.
+// must also respond while there is no leader. A distant client agent waits for at least two round
+// trips instead.
 const lookupTimeout = time.Second
 
 // RecoveryAccessor is the accessor ID that is reported for the agent's recovery token. That token
@@ -39,6 +40,10 @@ var errGone = &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
 
 // Access resolves ACL tokens to permissions, for the requests that this agent serves locally.
 type Access struct {
+	// RoundTrip returns the round-trip time from a client agent to its server. It may be nil. Set
+	// it before the first use of the Access.
+	RoundTrip func() time.Duration
+
 	store          Reader
 	finder         finder
 	recovery       func() string // returns the recovery token's secret, or ""
@@ -48,7 +53,7 @@ type Access struct {
 func newAccess(node string, recovery func() string, store Reader, f finder) *Access {
 	rules := []acl.Rule{{Resource: acl.Agent, Name: node, Access: acl.Write}, {Resource: acl.Node, Prefix: true, Access: acl.Read}}
 	grants := []acl.Grant{{Policy: "agent recovery token", Rules: rules}}
-	return &Access{store, f, recovery, &acl.Asker{Accessor: RecoveryAccessor, Permissions: acl.Compile(grants, false)}}
+	return &Access{store: store, finder: f, recovery: recovery, recoveryCaller: &acl.Asker{Accessor: RecoveryAccessor, Permissions: acl.Compile(grants, false)}}
 }
 
 // Server returns the Access of a server, which resolves tokens in its own copy of the state. view
@@ -111,8 +116,11 @@ func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
 		return found, err
 	}
 	// Ask the leader, because the token may be so new that it has not reached this agent yet.
-	began := time.Now()
-	limited, cancel := context.WithTimeout(ctx, lookupTimeout)
+	began, timeout := time.Now(), lookupTimeout
+	if a.RoundTrip != nil {
+		timeout = max(timeout, 2*a.RoundTrip())
+	}
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	g, _, again := readGrants(limited, a.store, mvcc.ReadOptions{Token: token}, "")
 	switch {

@@ -202,3 +202,29 @@ func TestOnlyTheLeaderDeniesAnUnknownToken(t *testing.T) {
 		}
 	})
 }
+
+// distant is a Reader whose responses take roundTrip to arrive.
+type distant struct {
+	Reader
+	roundTrip time.Duration
+}
+
+func (d distant) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	select {
+	case <-time.After(d.roundTrip):
+		return d.Reader.Read(ctx, o, q)
+	case <-ctx.Done():
+		return nil, mvcc.Meta{}, ctx.Err()
+	}
+}
+
+func TestDistantLeaderResolvesANewToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := distant{&servers{tokens: map[string]*acl.Granted{"new": {Accessor: "n"}}}, 1200 * time.Millisecond}
+		a := Client("n1", func() string { return "" }, leader, &servers{}, Down{Policy: "deny"}, time.Now)
+		a.RoundTrip = func() time.Duration { return leader.roundTrip }
+		if _, err := a.Asker(t.Context(), "new"); err != nil {
+			t.Error(err)
+		}
+	})
+}

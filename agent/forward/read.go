@@ -195,7 +195,7 @@ func (s *Store) askCurrent(ctx context.Context, r rpc.QueryRequest, lagging rpc.
 	if len(servers) == 0 || s.Servers.avoids(servers[0], time.Now(), false) {
 		return lagging
 	}
-	limited, cancel := context.WithTimeout(ctx, s.scaled(hedgeDelay)/2)
+	limited, cancel := context.WithTimeout(ctx, max(s.scaled(hedgeDelay)/2, 2*s.RoundTrip(servers[0])))
 	defer cancel()
 	reply, err := s.askOne(limited, servers[0], r)
 	if limited.Err() != nil && ctx.Err() == nil {
@@ -251,7 +251,7 @@ func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest
 
 // askOne sends a request to one server and reports the outcome to the router.
 func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.Reply, error) {
-	limited, idle := rpc.NewIdleTimer(ctx, s.attemptTimeout(r.Options))
+	limited, idle := rpc.NewIdleTimer(ctx, s.attemptTimeout(r.Options, s.RoundTrip(id)))
 	r.Progress = idle.Restart
 	var reply rpc.Reply
 	keep := func(got rpc.Reply) error {
@@ -282,14 +282,15 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 }
 
 // attemptTimeout returns how long a read waits for the start of one server's response, and for each
-// further part of that response.
-func (s *Store) attemptTimeout(o mvcc.ReadOptions) time.Duration {
+// further part of that response. roundTrip is the round-trip time to that server, and matters only
+// for a non-blocking stale read.
+func (s *Store) attemptTimeout(o mvcc.ReadOptions, roundTrip time.Duration) time.Duration {
 	limit := o.Wait + s.Hold + callGrace
 	if timeout := time.Duration(s.timeout.Load()); timeout > 0 {
 		limit = min(limit, o.Wait+timeout)
 	}
 	if o.Index == 0 && o.Mode == mvcc.Stale {
-		limit = min(limit, s.scaled(staleReadTimeout)) // a stale read does not wait for a leader
+		limit = min(limit, max(s.scaled(staleReadTimeout), staleReadRoundTrips*roundTrip))
 	}
 	return limit
 }

@@ -140,3 +140,17 @@ func TestSubscriptionWaitsForABatchThatKeepsArriving(t *testing.T) {
 		})
 	}
 }
+
+// On a distant link, the first part of a large response takes several round trips.
+func TestStaleReadWaitsForADistantServer(t *testing.T) {
+	for roundTrip, wantTimeout := range map[time.Duration]bool{300 * time.Millisecond: true, 1200 * time.Millisecond: false} {
+		synctest.Test(t, func(t *testing.T) {
+			s, began := newStore(twoServers{}, 7*time.Second), time.Now()
+			s.Calls, s.RoundTrip = tardyCaller{takes: 3600 * time.Millisecond}, func(string) time.Duration { return roundTrip }
+			_, err := s.askOne(t.Context(), "a", rpc.QueryRequest{Options: mvcc.ReadOptions{Mode: mvcc.Stale}})
+			if (err != nil) != wantTimeout || (wantTimeout && time.Since(began) != staleReadTimeout) {
+				t.Errorf("at a round trip of %v: got %v after %v", roundTrip, err, time.Since(began))
+			}
+		})
+	}
+}

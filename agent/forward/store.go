@@ -57,6 +57,9 @@ type Config struct {
 	// sent to another server. A large cluster needs longer times, because the repeated reads would
 	// keep its servers slow. Nil means 1.
 	TimeoutFactor func() int
+	// RoundTrip returns the round-trip time to a server, or zero if that time is unknown. Short
+	// timeouts are extended for a distant server. It may be nil.
+	RoundTrip func(id string) time.Duration
 	// Now returns the wall-clock time.
 	Now func() time.Time
 	// Caches is the memory that the agent's caches share. It may be nil.
@@ -106,6 +109,9 @@ func New(cfg Config) *Store {
 	if cfg.Exceeded == nil {
 		cfg.Exceeded = func() {}
 	}
+	if cfg.RoundTrip == nil {
+		cfg.RoundTrip = func(string) time.Duration { return 0 }
+	}
 	s := &Store{
 		Config: cfg, Servers: newRouter(cfg.ID, cfg.Datacenter, cfg.Pool),
 		accepted:  cache.New[[sha256.Size]byte, struct{}](maxAcceptedTokens, 0),
@@ -140,6 +146,15 @@ func (s *Store) scaled(timeout time.Duration) time.Duration {
 		return timeout
 	}
 	return timeout * time.Duration(s.TimeoutFactor())
+}
+
+// PreferredRoundTrip returns the round-trip time to the server that is tried first, or zero if that
+// time is unknown.
+func (s *Store) PreferredRoundTrip() time.Duration {
+	if servers := s.Servers.List(); len(servers) > 0 {
+		return s.RoundTrip(servers[0])
+	}
+	return 0
 }
 
 // errNoServer says that no server is known.

@@ -237,7 +237,7 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 		// Wait for the confirmation. It follows the batch that the server is sending, so keep waiting
 		// for as long as parts of that batch arrive.
 		arrivals = b.arrivals.Load()
-		timer.Reset(b.store.attemptTimeout(mvcc.ReadOptions{}))
+		timer.Reset(b.store.attemptTimeout(mvcc.ReadOptions{}, 0))
 	}
 }
 

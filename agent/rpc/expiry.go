@@ -125,7 +125,7 @@ func (c *Client) sendExpiring(ctx context.Context, call expiringCall, a *attempt
 		case sample.legacy:
 			a.Untracked, call.head.attempt = true, attemptHead{}
 		default:
-			expiry = expiryOf(ctx, a, lifetime+2*sample.roundTrip)
+			expiry = expiryOf(ctx, a, lifetime+2*sample.roundTrip+flowControlTime(call.size, min(sample.roundTrip, conn.raw.roundTrip)))
 			call.head.attempt = headOf(a, sample, expiry, call.head.datacenter == "")
 		}
 		if err = call.do(conn); mvcc.CodeOf(err) == mvcc.Expired {
@@ -140,6 +140,13 @@ func (c *Client) sendExpiring(ctx context.Context, call expiringCall, a *attempt
 		err = &unsent{err}
 	}
 	return expiry, err
+}
+
+// flowControlTime returns how long a request of the given size may wait for flow control. A server
+// accepts one message at a time, so each further message costs a round trip. TCP's slow start can
+// cost a second round trip.
+func flowControlTime(size int, roundTrip time.Duration) time.Duration {
+	return min(2*time.Duration(size/MaxMessageBytes)*roundTrip, maxWriteLifetime)
 }
 
 // expiryOf returns when an attempt that is sent now expires. That is never after the deadline of ctx.

@@ -21,6 +21,10 @@ const (
 	// DialTimeout is the default time limit of a dial, including name resolution and the handshake.
 	DialTimeout = 10 * time.Second
 
+	// handshakeRoundTrips is how many round trips follow the opening of a connection: one for TLS,
+	// and one for the hello.
+	handshakeRoundTrips = 2
+
 	// MaxIDBytes is the longest node ID that fits the hello's length byte.
 	MaxIDBytes = 255
 
@@ -165,6 +169,9 @@ const (
 	// is unacknowledged, because it was lost or the host's receive buffer is full, the limit is
 	// stuckChecks checks without progress, or 3 s. That limit is longer so that a network that
 	// loses every third packet does not look dead.
+	//
+	// The silenceChecks checks begin no earlier than one round trip after the ping. That matters
+	// on systems that do not report unacknowledged data.
 	silenceCheckInterval = 200 * time.Millisecond
 	silenceChecks        = 5
 	stuckChecks          = 15
@@ -187,9 +194,9 @@ const (
 	// their connections. It then waits for the same time again for their handlers to return.
 	DefaultStopTimeout = 5 * time.Second
 
-	// CallDialTimeout is the time limit of a [Client]'s dial, including name resolution, the
-	// handshake and the start of HTTP/2. It is much longer than any round trip, and shorter than
-	// the time for which a request waits for a leader.
+	// CallDialTimeout is the timeout of a [Client]'s dial; see [Dialer.Dial]. The start of HTTP/2
+	// then has the same timeout again. It is longer than any round trip, and shorter than the time
+	// for which a request waits for a leader.
 	CallDialTimeout = 3 * time.Second
 
 	// RedialMin and RedialMax bound the backoff after a failed dial. During the backoff, calls to
@@ -241,9 +248,9 @@ const (
 const (
 	// writeLifetime is how long the first attempt of a write may take to enter the Raft log before
 	// it expires. The client extends that time by two network round trips, and by the time needed
-	// to send the write at writeRate bytes per second. If the client does not know whether a write
-	// was applied, it waits until the attempt has expired before it reports or resolves the unknown
-	// outcome.
+	// to send the write: its size at writeRate bytes per second, and the round trips of flow
+	// control. If the client does not know whether a write was applied, it waits until the attempt
+	// has expired before it reports or resolves the unknown outcome.
 	//
 	// longWriteLifetime replaces writeLifetime for a write to another datacenter. It is also the
 	// upper limit when writeLifetime is scaled for a large cluster.

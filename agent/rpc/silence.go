@@ -40,7 +40,8 @@ func (s *Silence) Error() string {
 // countingConn is a connection that counts the reads that have returned data.
 type countingConn struct {
 	net.Conn
-	reads atomic.Uint64
+	reads     atomic.Uint64
+	roundTrip time.Duration // measured by the dial
 }
 
 // Read reads from the connection.
@@ -56,11 +57,13 @@ func (c *countingConn) Read(b []byte) (int, error) {
 // if the server is unresponsive. It counts its checks instead of measuring elapsed time, so that an
 // agent that was itself paused does not mistake the server for dead.
 func (c *Client) monitor(to string, conn *clientConn) {
-	look := time.NewTicker(silenceCheckInterval * time.Duration(c.TimeoutFactor()))
+	interval := silenceCheckInterval * time.Duration(c.TimeoutFactor())
+	look := time.NewTicker(interval)
 	defer look.Stop()
 	heard, since := conn.raw.reads.Load(), time.Now()
 	pinged := false
 	var unanswered, stuck, behind int
+	inTransit := 0 // the checks that remain of the ping's round trip
 	for {
 		select {
 		case <-look.C:
@@ -78,13 +81,15 @@ func (c *Client) monitor(to string, conn *clientConn) {
 			if c.endMonitor(conn) {
 				return
 			}
-			pinged = true
+			pinged, inTransit = true, int(conn.raw.roundTrip/interval)
 			c.tasks.Go(func() { _ = c.ping(conn) })
 			continue
 		}
 		// The server cannot reply to a ping that has not reached its host, so checks with
 		// unacknowledged data count toward a separate, longer limit.
 		switch now := unacked(conn.raw.Conn); {
+		case now == 0 && inTransit > 0:
+			stuck, behind = 0, 0
 		case now == 0:
 			unanswered, stuck, behind = unanswered+1, 0, 0
 		case now < behind:
@@ -92,6 +97,7 @@ func (c *Client) monitor(to string, conn *clientConn) {
 		default:
 			stuck, behind = stuck+1, now
 		}
+		inTransit--
 		if unanswered >= silenceChecks || stuck >= stuckChecks {
 			c.closeSilent(to, conn, since)
 			return

@@ -19,6 +19,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/state"
@@ -172,6 +173,32 @@ func TestUnusableCertificateIsReplaced(t *testing.T) {
 		f.unreadable.Store(false)
 		if f.distrusted <- struct{}{}; f.renewsWithin(2 * checkInterval) {
 			t.Error("a certificate of the current CA was replaced")
+		}
+		if f.replaceCA(t); !f.renewsWithin(2 * checkInterval) {
+			t.Error("no new certificate after the CA changed")
+		}
+	})
+}
+
+func TestDistantServer(t *testing.T) {
+	const roundTrip = 1300 * time.Millisecond // 1.2 s, and some time for the server's work
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.config.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
+			if !backoff.Sleep(ctx, 3*roundTrip) {
+				return nil, ctx.Err()
+			}
+			client, server := net.Pipe()
+			time.AfterFunc(roundTrip, func() { f.issuer.answer(t.Context(), server) })
+			return client, nil
+		}
+		f.config.Root = func(ctx context.Context) ([]byte, error) {
+			backoff.Sleep(ctx, roundTrip)
+			return f.ca.Load().Certificate, ctx.Err()
+		}
+		defer f.run(t)()
+		if time.Sleep(5 * roundTrip); f.installed.Load() == nil {
+			t.Fatal("the first request got no certificate")
 		}
 		if f.replaceCA(t); !f.renewsWithin(2 * checkInterval) {
 			t.Error("no new certificate after the CA changed")

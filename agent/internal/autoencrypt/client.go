@@ -139,7 +139,11 @@ func (c *Client) Run(ctx context.Context) error {
 // reject that query too. If the query fails, caChanged therefore returns its argument distrusted,
 // which is true if a server's TLS handshake did not list the agent's CA among the accepted CAs.
 func (c *Client) caChanged(ctx context.Context, distrusted bool) bool {
-	ctx, cancel := context.WithTimeout(ctx, firstRetry)
+	timeout := requestTimeout
+	if distrusted {
+		timeout = firstRetry // the query will probably fail, and the agent needs a certificate soon
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	der, err := c.cfg.Root(ctx)
 	if err != nil {

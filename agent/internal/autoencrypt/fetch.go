@@ -51,12 +51,15 @@ func (c *Client) fetch(ctx context.Context) (*tls.Certificate, error) {
 
 // exchange sends a request to one server.
 func (c *Client) exchange(ctx context.Context, server string, r *request) (*x509.Certificate, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	conn, err := c.cfg.Dial(ctx, server)
+	dialCtx, cancelDial := context.WithTimeout(ctx, requestTimeout)
+	defer cancelDial()
+	conn, err := c.cfg.Dial(dialCtx, server)
 	if err != nil {
 		return nil, err
 	}
+	// The request has its own timeout, because the dial to a distant server takes seconds.
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
 	var reply response
 	if err = json.NewEncoder(conn).Encode(r); err == nil {

@@ -21,9 +21,9 @@ const (
 	// that a server handles at once.
 	maxRequests = 512
 
-	// requestTimeout is the timeout of one certificate request. authorizeTimeout limits the
-	// server's wait for a leader during that request. It is shorter, so that the client receives
-	// the reason before it times out.
+	// requestTimeout is the timeout of one request, and of the dial before a certificate request.
+	// authorizeTimeout limits the server's wait for a leader during a certificate request. It is
+	// shorter, so that the client receives the reason before it times out.
 	requestTimeout   = 5 * time.Second
 	authorizeTimeout = 3 * time.Second
 	// caPollInterval is how often a waiting request looks for a new CA.
