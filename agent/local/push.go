@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
@@ -31,6 +32,7 @@ type writer struct {
 	denials         denials
 	throttle        throttle
 	callers         *atomic.Int32 // number of clients whose change is in progress
+	failuresDue     time.Time     // when [writer.writeFailures] next interrupts the current push
 }
 
 // write sends the pending changes to the catalog, in this order:
@@ -41,10 +43,13 @@ type writer struct {
 //   - The remaining checks.
 //   - The removals. They come last, so that there is no gap when one instance replaces another.
 //
+// Checks that fail during a long push do not wait for their turn; see [writer.writeFailures].
+//
 // A rejected entry does not stop the other writes. Only an error that would affect all entries
 // does.
 func (w *writer) write(ctx context.Context) error {
 	w.throttle = throttle{services: map[string]bool{}, repeated: w.throttle.last != nil}
+	w.failuresDue = time.Now().Add(failuresInterval)
 	// Take the list of check removals now, so that a check which is removed during this write waits
 	// for the next one. Otherwise the end of maintenance mode could reach the catalog before
 	// changes that were made during the maintenance.
@@ -152,6 +157,35 @@ func (w *writer) writeNodeChecks(ctx context.Context) error {
 
 func (w *writer) writeServiceChecks(ctx context.Context) error {
 	return w.writeChecks(ctx, func(c *localCheck) bool { return c.row.ServiceID != "" })
+}
+
+// writeFailures writes the checks that have become critical, at most once per failuresInterval. The
+// writer calls it between the writes of a series. Each write takes a round trip, so on a slow link
+// a failed instance would otherwise stay in discovery for as long as the series takes.
+//
+// remaining holds the rest of the series. The catalog gets the checks of an unsynced instance only
+// after that instance, so writeFailures moves the instances with a new failure to the front.
+func (w *writer) writeFailures(ctx context.Context, remaining []instanceWrite) error {
+	if time.Now().Before(w.failuresDue) {
+		return nil
+	}
+	defer func() { w.failuresDue = time.Now().Add(failuresInterval) }()
+	var failed, others []instanceWrite
+	queued := map[string]bool{}
+	for _, write := range remaining {
+		if write.id != "" && w.table.hasNewFailure(write.id) {
+			failed = append(failed, write)
+		} else {
+			others = append(others, write)
+		}
+		for _, c := range write.checks {
+			queued[c.ID] = true
+		}
+	}
+	copy(remaining, append(failed, others...))
+	// Skip a check that a remaining write includes. The check may have moved to another instance
+	// since the series began, and that write would replace the failure with the older version.
+	return w.writeChecks(ctx, func(c *localCheck) bool { return c.isNewFailure() && !queued[c.row.ID] })
 }
 
 func (w *writer) writeChecks(ctx context.Context, selects func(*localCheck) bool) error {
@@ -293,7 +327,7 @@ func (w *writer) removeServices(ctx context.Context) error {
 			},
 		})
 	}
-	return w.writeInstances(writes, math.MaxInt)
+	return w.writeInstances(ctx, writes, math.MaxInt)
 }
 
 // dropCheckRemovals drops the pending removals of the checks of the given instances. Deregistering
@@ -311,6 +345,9 @@ func (w *writer) removeChecks(ctx context.Context, due map[string]removal) error
 	maps.DeleteFunc(checks, func(id string, gone removal) bool { return due[id] != gone })
 	services := w.copyGone(w.table.goneServices)
 	for id, removal := range checks {
+		if err := w.writeFailures(ctx, nil); err != nil {
+			return err
+		}
 		if _, ok := services[removal.with]; ok || (w.throttle.last != nil && w.table.isUnsynced(removal.instance)) {
 			// The check's instance is about to be removed or replaced in the catalog. Removing the
 			// check now would make the instance look healthy until then.

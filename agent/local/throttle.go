@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"sync"
 
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -50,12 +51,12 @@ func (w *writer) writeDue(ctx context.Context, all []dueService) error {
 	writes := make([]instanceWrite, len(all))
 	for i, due := range all {
 		writes[i] = instanceWrite{
-			service: due.row.Name, token: due.options.Token,
+			service: due.row.Name, token: due.options.Token, id: due.row.ID, checks: due.checks,
 			send:   func() error { return w.register(ctx, due.options, w.table.registration(due.row, due.checks)) },
 			handle: func(outcome error) error { return w.handleRegistration(ctx, due, outcome) },
 		}
 	}
-	return w.writeInstances(writes, maxThrottledServices)
+	return w.writeInstances(ctx, writes, maxThrottledServices)
 }
 
 // instanceWrite is the registration or removal of one instance in the catalog. send performs the
@@ -65,6 +66,9 @@ type instanceWrite struct {
 	service, token string
 	send           func() error
 	handle         func(outcome error) error
+	// id and checks are the instance and the checks that a registration writes. A removal has neither.
+	id     string
+	checks []*health.Check
 }
 
 // concurrency returns how many catalog writes may be in flight at once. That is one for each client
@@ -83,9 +87,12 @@ func (w *writer) concurrency() int {
 // exceeded a rate limit. Once maxRejected services with the same token have exceeded a limit, it
 // skips all remaining writes with that token. It stops at the first error that is not caused by a
 // rate limit.
-func (w *writer) writeInstances(writes []instanceWrite, maxRejected int) (failure error) {
+func (w *writer) writeInstances(ctx context.Context, writes []instanceWrite, maxRejected int) (failure error) {
 	t, rejected := &w.throttle, map[string]int{}
 	for len(writes) > 0 && failure == nil {
+		if err := w.writeFailures(ctx, writes); err != nil {
+			return err
+		}
 		var round []instanceWrite
 		for ; len(writes) > 0 && len(round) < w.concurrency(); writes = writes[1:] {
 			if next := writes[0]; rejected[next.token] >= maxRejected {
