@@ -24,10 +24,13 @@ func (n *Node) compactLog(grown <-chan struct{}) {
 			return
 		}
 		if err := n.stores.disk.Compact(n.applied.index.Load(), n.Snapshot); err == nil {
+			if delay != compactInterval {
+				n.cfg.Logger.Info("compaction of the Raft log works again", incident.Compaction.Ends(""))
+			}
 			wake, delay = grown, compactInterval
 		} else if !n.isStopping() {
 			wake, delay = nil, backoff.Next(delay, maxCompactBackoff)
-			n.cfg.Logger.Warn("cannot compact the Raft log", "error", err, "retry_in", delay, incident.Compaction.Attr())
+			n.cfg.Logger.Warn("cannot compact the Raft log", "error", err, "retry_in", delay, incident.Compaction.Begins(""))
 		}
 		timer.Reset(delay)
 	}

@@ -83,6 +83,30 @@ func (k Kind) Attr() slog.Attr { return slog.Any("incident", k) }
 // LogValue implements [slog.LogValuer]. Handlers omit an empty group.
 func (Kind) LogValue() slog.Value { return slog.GroupValue() }
 
+// Lasting marks the log message at the beginning or the end of a fault that lasts. The doctor
+// reports such a fault from its beginning to its end, however long that takes. In contrast, it
+// reports a message with [Kind.Attr] for a fixed time.
+type Lasting struct {
+	Kind Kind
+	// Subject distinguishes faults of the same kind, such as the failures of two watches.
+	Subject string
+	Ended   bool
+}
+
+// LogValue implements [slog.LogValuer]. Handlers omit an empty group.
+func (Lasting) LogValue() slog.Value { return slog.GroupValue() }
+
+// Begins is like [Kind.Attr], for the message that a [Lasting] fault has begun or has a new cause.
+// The caller must log a message with [Kind.Ends] when the fault ends, or when the failing component
+// stops before the agent does.
+func (k Kind) Begins(subject string) slog.Attr {
+	return slog.Any("incident", Lasting{k, subject, false})
+}
+
+// Ends is like [Kind.Attr], for the message that a [Lasting] fault has ended. The message must have
+// at least the level Info. It has no effect if no such fault has begun.
+func (k Kind) Ends(subject string) slog.Attr { return slog.Any("incident", Lasting{k, subject, true}) }
+
 // Mark wraps err in an error that has the same text and carries the kind k.
 func (k Kind) Mark(err error) error { return &marked{k, err} }
 

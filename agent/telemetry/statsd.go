@@ -87,7 +87,7 @@ func (p *pusher) logResult(err error) {
 		p.successes = 0
 		if !p.unreachable {
 			p.unreachable = true
-			log.Warn("cannot send metrics; dropping them until the server is reachable", "error", err, incident.Metrics.Attr())
+			log.Warn("cannot send metrics; dropping them until the server is reachable", "error", err, incident.Metrics.Begins(p.Setting))
 		}
 	case p.conn != nil:
 		// One successful push proves nothing: with UDP, a closed port causes an error only on the
@@ -95,7 +95,7 @@ func (p *pusher) logResult(err error) {
 		p.successes++
 		if p.unreachable && p.successes == recoveryPushes {
 			p.unreachable = false
-			log.Info("resumed sending metrics")
+			log.Info("resumed sending metrics", incident.Metrics.Ends(p.Setting))
 		}
 	}
 }

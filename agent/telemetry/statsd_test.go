@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/incident/incidenttest"
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
@@ -165,6 +166,20 @@ func TestStatsdServerGoesAway(t *testing.T) {
 	c := Config{Sinks: []Sink{{Setting: "telemetry.statsd_address", Network: "udp", Address: "127.0.0.1:http-or-what"}}}
 	if err := c.Reach(); err == nil || !strings.Contains(err.Error(), "telemetry.statsd_address") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestUnreachableServerIsReportedWhileItLasts(t *testing.T) {
+	faults := new(incidenttest.Faults)
+	p := &pusher{log: slog.New(faults), conn: new(net.UDPConn)}
+	if p.logResult(net.ErrClosed); faults.Count() != 1 {
+		t.Error("the failure is not reported")
+	}
+	for range recoveryPushes {
+		p.logResult(nil)
+	}
+	if faults.Count() != 0 {
+		t.Error("the failure is still reported after the server has returned")
 	}
 }
 

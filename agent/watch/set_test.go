@@ -13,7 +13,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/agent/incident/incidenttest"
 )
 
 // patience is the timeout for a handler program to run. It is long enough for a busy machine.
@@ -183,4 +186,25 @@ func TestReload(t *testing.T) {
 	if got := read(path("late"))(); got != "" {
 		t.Errorf("a watch began after the agent's end: %s", got)
 	}
+}
+
+func TestFailingQueryIsReportedWhileItLasts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, faults := newAgent(1, "[]"), new(incidenttest.Faults)
+		s := NewSet(a.get, slog.New(faults))
+		s.Load([]Definition{{Query: Query{Type: "event"}, Args: sh("true")}}) // an empty list of events runs no handler
+		settled := make(chan struct{})
+		close(settled)
+		go s.Run(t.Context(), settled)
+		for i, err := range []error{nil, io.EOF, nil, io.EOF} {
+			a.fail(err)
+			if time.Sleep(2 * maxRetry); faults.Count() != i%2 {
+				t.Errorf("step %d: %d faults are reported, want %d", i, faults.Count(), i%2)
+			}
+		}
+		s.Load(nil)
+		if synctest.Wait(); faults.Count() != 0 {
+			t.Error("the fault is still reported after the watch was removed")
+		}
+	})
 }

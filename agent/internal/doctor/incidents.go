@@ -27,10 +27,12 @@ const (
 // and failed client requests. It keeps the latest incidents of each kind, and the latest rejected
 // join attempt from each address. The zero value is ready to use. The doctor quotes any warning
 // that is logged repeatedly, even if it has no specific diagnosis for that warning.
+// Incidents also holds each [incident.Lasting] fault until that fault ends.
 type Incidents struct {
 	mu       sync.Mutex
 	latest   map[string][]occurrence // by kind, with the newest last
 	refusals map[string]occurrence
+	lasting  map[incident.Kind]map[string]occurrence // by kind and subject
 }
 
 type occurrence struct {
@@ -48,8 +50,8 @@ type occurrence struct {
 
 func (i occurrence) isRecent() bool { return time.Since(i.at) < incidentWindow }
 
-// Attach returns a logger that writes to l, and also records incidents. It records warnings and
-// errors even if l's log level suppresses them.
+// Attach returns a logger that writes to l, and also records incidents. It records messages of
+// the level Info and above even if l's log level suppresses them.
 func (in *Incidents) Attach(l *slog.Logger) *slog.Logger {
 	return slog.New(incidentHandler{l.Handler(), in, ""})
 }
@@ -60,7 +62,7 @@ func (in *Incidents) RateLimited() {
 	in.sample(kindRate.code, "", func() string { return "limits.rpc_rate" })
 }
 
-func (in *Incidents) record(of incident.Kind, component string, r slog.Record) {
+func (in *Incidents) record(of incident.Kind, lasting *incident.Lasting, component string, r slog.Record) {
 	var (
 		member, reason, name string
 		all                  []string
@@ -101,6 +103,8 @@ func (in *Incidents) record(of incident.Kind, component string, r slog.Record) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	switch attributes := strings.Join(all, ", "); {
+	case lasting != nil:
+		in.track(*lasting, attributes)
 	case of == incident.Refusal:
 		in.refuse(address, occurrence{at: time.Now(), subject: shorten(member), text: shorten(cmp.Or(reason, message)), cause: cause})
 	case kind == incidentJoin:
@@ -143,6 +147,23 @@ func (in *Incidents) count(kind, subject, text string) {
 	in.latest[kind] = append(list, next)
 }
 
+// track records the beginning, a new cause or the end of a lasting fault. The caller must hold
+// in.mu.
+func (in *Incidents) track(l incident.Lasting, text string) {
+	if l.Ended {
+		delete(in.lasting[l.Kind], l.Subject)
+		return
+	}
+	if in.lasting == nil {
+		in.lasting = map[incident.Kind]map[string]occurrence{}
+	}
+	if in.lasting[l.Kind] == nil {
+		in.lasting[l.Kind] = map[string]occurrence{}
+	}
+	began := cmp.Or(in.lasting[l.Kind][l.Subject].began, time.Now())
+	in.lasting[l.Kind][l.Subject] = occurrence{began: began, text: strings.Clone(shorten(text))}
+}
+
 // refuse records that a join attempt from an address was rejected, replacing any earlier record for
 // that address. The caller must hold in.mu.
 func (in *Incidents) refuse(address string, i occurrence) {
@@ -156,7 +177,8 @@ func (in *Incidents) refuse(address string, i occurrence) {
 }
 
 // recent returns the incidents and the rejected join attempts that occurred within incidentWindow.
-// It also returns this agent's own latest failure to join, however old it is.
+// It also returns the lasting faults that have not ended, and this agent's own latest failure to
+// join, however old they are.
 func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join occurrence) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -169,6 +191,13 @@ func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join occurren
 			case kind != kindLogged.code || (i.at.Sub(i.began) >= minDuration && time.Since(i.at) < 2*ongoingWindow):
 				faults = append(faults, i.fault(kind))
 			}
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(in.lasting)) {
+		subjects := slices.Sorted(maps.Keys(in.lasting[kind]))
+		for _, subject := range subjects[:min(len(subjects), maxPerKind)] {
+			i := in.lasting[kind][subject]
+			faults = append(faults, Fault{Kind: string(kind), Detail: fmt.Sprintf("for %v, %s", time.Since(i.began).Round(time.Second), i.text)})
 		}
 	}
 	for address, i := range in.refusals {
@@ -204,15 +233,20 @@ func (in *Incidents) elections() int {
 }
 
 // kindOf returns the [incident.Kind] that a log record has among its attributes, or "" if it has
-// none.
-func kindOf(r slog.Record) (kind incident.Kind) {
+// none. lasting is nil unless the record begins or ends a lasting fault.
+func kindOf(r slog.Record) (kind incident.Kind, lasting *incident.Lasting) {
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Value.Kind() == slog.KindLogValuer {
-			kind, _ = a.Value.Any().(incident.Kind)
+			switch v := a.Value.Any().(type) {
+			case incident.Kind:
+				kind = v
+			case incident.Lasting:
+				kind, lasting = v.Kind, &v
+			}
 		}
 		return kind == ""
 	})
-	return kind
+	return kind, lasting
 }
 
 // incidentHandler is the log handler that [Incidents.Attach] installs. It records incidents, and
@@ -225,7 +259,7 @@ type incidentHandler struct {
 
 // Enabled implements [slog.Handler].
 func (t incidentHandler) Enabled(ctx context.Context, l slog.Level) bool {
-	return l >= slog.LevelWarn || t.base.Enabled(ctx, l)
+	return l >= slog.LevelInfo || t.base.Enabled(ctx, l)
 }
 
 // WithAttrs implements [slog.Handler].
@@ -246,8 +280,8 @@ func (t incidentHandler) WithGroup(name string) slog.Handler {
 // Handle implements [slog.Handler].
 func (t incidentHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelInfo {
-		if kind := kindOf(r); kind != incident.Probed && (kind != "" || r.Level >= slog.LevelWarn) {
-			t.to.record(cmp.Or(kind, incident.Kind(kindLogged.code)), t.component, r)
+		if kind, lasting := kindOf(r); kind != incident.Probed && (kind != "" || r.Level >= slog.LevelWarn) {
+			t.to.record(cmp.Or(kind, incident.Kind(kindLogged.code)), lasting, t.component, r)
 		}
 	}
 	if !t.base.Enabled(ctx, r.Level) {

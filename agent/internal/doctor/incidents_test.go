@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/logging"
@@ -38,6 +41,29 @@ func TestRewordingChangesNoDiagnosis(t *testing.T) {
 	}
 }
 
+func TestLastingFaultIsReportedExactlyWhileItLasts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var in Incidents
+		log := in.Attach(slog.New(slog.DiscardHandler)) // the log level must not matter
+		expect := func(want ...Fault) {
+			t.Helper()
+			if got, _, _ := in.recent(); !reflect.DeepEqual(got, want) {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		}
+		log.Info("works", incident.Replication.Ends("a"))
+		expect()
+		log.Warn("fails", "error", "first", incident.Replication.Begins("a"))
+		time.Sleep(time.Hour)
+		expect(Fault{Kind: "replication", Detail: "for 1h0m0s, error=first"})
+		log.Warn("fails", "error", "second", incident.Replication.Begins("a"))
+		log.Info("works", incident.Replication.Ends("b"))
+		expect(Fault{Kind: "replication", Detail: "for 1h0m0s, error=second"})
+		log.Info("works", incident.Replication.Ends("a"))
+		expect()
+	})
+}
+
 func TestJoinErrorsOfOlderAgentsAreRecognizedByText(t *testing.T) {
 	for _, kind := range []incident.Kind{"", "of a newer agent"} {
 		if got := joinCause(kind, "the agents use different gossip keys"); got != otherKey {
@@ -49,7 +75,7 @@ func TestJoinErrorsOfOlderAgentsAreRecognizedByText(t *testing.T) {
 func TestKindsAreNotPrinted(t *testing.T) {
 	for _, json := range []bool{false, true} {
 		var out strings.Builder
-		logging.New(&out, slog.LevelInfo, json).Warn("a", incident.Watch.Attr())
+		logging.New(&out, slog.LevelInfo, json).Warn("a", incident.Watch.Attr(), incident.Watch.Begins("watch"))
 		if text := out.String(); strings.Contains(text, "incident") || strings.Contains(text, "watch") || strings.Contains(text, "a:") {
 			t.Errorf("got %s", text)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/agent/incident/incidenttest"
 	"github.com/muster-sd/muster/agent/rights"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -85,6 +86,7 @@ type pair struct {
 	silent  atomic.Bool
 	token   atomic.Value
 	exports atomic.Int32
+	faults  incidenttest.Faults
 }
 
 // withPair runs a test in virtual time. The primary has the tokens "root" and "app".
@@ -107,7 +109,7 @@ func (p *pair) start(tokens bool, downPolicy string) context.CancelFunc {
 		Scope: s.rights.Scope, Primary: "dc1", ReplicateTokens: tokens, DownPolicy: downPolicy, TokenTTL: 30 * time.Second,
 		Token: func() string { return p.token.Load().(string) }, Remote: p, Local: s, Rights: s.rights, View: s.machine.View,
 		Propose: func(_ context.Context, cmd any) error { _, err := new(s.log(cmd)).Split(); return err },
-		Now:     time.Now, Logger: slog.New(slog.DiscardHandler),
+		Now:     time.Now, Logger: slog.New(&p.faults),
 	}
 	s.router = &Router{Config: c, Replicator: NewReplicator(c), Resolver: NewResolver(ctx, c)}
 	s.rights.Primary = s.router.Resolver

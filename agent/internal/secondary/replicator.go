@@ -168,12 +168,12 @@ func (r *Replicator) record(applied *acl.Export, err error) {
 	}
 	if err == nil {
 		if r.err != nil || !r.tried {
-			r.Logger.Info("ACL replication is up to date", "primary", r.Primary)
+			r.Logger.Info("ACL replication is up to date", "primary", r.Primary, incident.Replication.Ends(""))
 		}
 		s.LastSuccess = r.Now().Unix()
 	} else {
 		if r.err == nil || mvcc.CodeOf(err) != mvcc.CodeOf(r.err) || errors.Is(err, errSuspended) != errors.Is(r.err, errSuspended) {
-			r.Logger.Warn("ACL replication failed", "error", err, incident.Replication.Attr())
+			r.Logger.Warn("ACL replication failed", "error", err, incident.Replication.Begins(""))
 		}
 		s.LastError, s.LastErrorMessage = r.Now().Unix(), err.Error()
 	}
@@ -183,6 +183,9 @@ func (r *Replicator) record(applied *acl.Export, err error) {
 func (r *Replicator) clear() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.err != nil {
+		r.Logger.Info("stopped retrying ACL replication, because this server no longer leads", incident.Replication.Ends(""))
+	}
 	r.status, r.tried, r.err = acl.ReplicationStatus{}, false, nil
 }
 

@@ -283,3 +283,19 @@ func TestZnodesNowNeverWaits(t *testing.T) {
 		resolve(map[bool]string{true: notFound, false: "not cached"}[tokens])
 	})
 }
+
+func TestFailureIsReportedWhileItLasts(t *testing.T) {
+	withPair(t, func(p *pair, _ *server) {
+		valid := p.token.Load()
+		endTerm := p.start(true, "extend-cache")
+		for i, token := range []any{valid, "", valid, ""} {
+			p.token.Store(token)
+			if settle(); p.faults.Count() != i%2 {
+				p.t.Errorf("step %d: %d faults are reported, want %d", i, p.faults.Count(), i%2)
+			}
+		}
+		if endTerm(); p.faults.Count() != 0 {
+			p.t.Error("the fault is still reported after the leadership term")
+		}
+	})
+}

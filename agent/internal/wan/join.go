@@ -51,12 +51,12 @@ func (p *Pool) retryJoin(ctx context.Context) error {
 		return nil
 	}
 	retry := discover.Retry{Entries: c.RetryJoinWAN, Interval: c.WAN.RetryInterval, Max: c.WAN.RetryMax, Failed: func(attempt int, delay time.Duration, err error) {
-		p.logger.Warn("cannot join the WAN pool; will retry", "attempt", attempt, "retry_in", delay, "error", err, incident.WAN.Attr())
+		p.logger.Warn("cannot join the WAN pool; will retry", "attempt", attempt, "retry_in", delay, "error", err, incident.WAN.Begins(""))
 	}}
 	err := retry.Run(ctx, func(attempt int, addresses []string, lookupErr error) (bool, error) {
 		n, err := p.Join(ctx, addresses)
 		if err = errors.Join(lookupErr, err); n > 0 && ctx.Err() == nil && (err == nil || attempt == retry.Max || p.federated()) {
-			p.logger.Info("joined the WAN pool", "contacted", n)
+			p.logger.Info("joined the WAN pool", "contacted", n, incident.WAN.Ends(""))
 			return true, nil
 		}
 		return false, cmp.Or(err, errors.New("no retry_join_wan entry resolves to an address"))
