@@ -193,7 +193,7 @@ integrations:
 
 ## limits: load a server capped at 512 MiB, and save and restore a state above 1 GiB (about 6 GiB of memory and disk)
 limits:
-	go test -count=1 -run '^Test(MemoryLimit.*|LargeSnapshot)$$' -timeout $(LIMIT_TORTURE) $(E2E) -memory -large-snapshot=1030
+	go test -count=1 -run '^Test(MemoryLimit.*|LargeSnapshot)$$' -timeout 1h $(E2E) -memory -large-snapshot=1030
 
 ## docs: regenerate the API, CLI and configuration references
 docs:

@@ -15,9 +15,10 @@ const (
 	gatherTime  = time.Millisecond
 	maxGathered = 32
 	// abandonTime is how long a shared request continues after all of its callers have given up. In
-	// that time, the request can still find out that its server has failed, which helps later callers.
-	// After that time it is canceled, because later callers must wait until it has ended.
-	abandonTime = 3 * time.Second
+	// that time, the request can still fill a cache, or find out that its server has failed. Clients
+	// with a short timeout depend on that, or they would never get a large result over a slow link.
+	// After that time the request is canceled, because later callers must wait until it has ended.
+	abandonTime = 10 * time.Second
 )
 
 // Group lets concurrent callers share the result of one call to Ask. Set Ask before use.

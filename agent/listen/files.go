@@ -25,6 +25,7 @@ type FileBudget struct {
 	// used is the number of descriptors of all connections, and usedBySessions the part of that
 	// number that belongs to ports with [Port.Sessions].
 	used, usedBySessions int
+	usedByPort           map[Port]int
 	// all holds every connection, by address and then by port. sessionless holds only the
 	// connections of ports without [Port.Sessions].
 	all, sessionless fair.Tree[*claim]
@@ -70,7 +71,7 @@ func NewFileBudget(fileLimit uint64) *FileBudget {
 	if fileLimit > 0 {
 		limit = int(min(fileLimit, math.MaxInt32))
 	}
-	b := &FileBudget{fileLimit: limit, capacity: limit - min(limit/keptFileShare, maxKeptFiles), evicted: make(chan struct{})}
+	b := &FileBudget{fileLimit: limit, capacity: limit - min(limit/keptFileShare, maxKeptFiles), usedByPort: map[Port]int{}, evicted: make(chan struct{})}
 	close(b.evicted)
 	return b
 }
@@ -127,6 +128,11 @@ func (b *FileBudget) MakeRoom(port Port, client netip.Addr) error {
 	for b.used+port.descriptors() > b.capacity {
 		other := b.displacedBy(port, client)
 		if other == nil || (port.SharesItself && other.port == port) {
+			// Many addresses with one connection each can fill the budget, and none of them has to give
+			// way. A port that is hardly used must not become unreachable then.
+			if b.usedByPort[port] < b.fileLimit/guaranteedFileShare {
+				return nil
+			}
 			return b.explain(client)
 		}
 		b.evict(other)
@@ -146,6 +152,7 @@ func (b *FileBudget) Add(port Port, client netip.Addr, evict func(reason error))
 	defer b.mu.Unlock()
 	c.item = b.all.Add(c.caller, c)
 	b.used += port.descriptors()
+	b.usedByPort[port] += port.descriptors()
 	if port.Sessions {
 		b.usedBySessions += port.descriptors()
 	} else {
@@ -198,6 +205,7 @@ func (b *FileBudget) remove(c *claim) {
 	}
 	b.sessionless.Remove(c.sessionlessItem)
 	b.used -= c.port.descriptors()
+	b.usedByPort[c.port] -= c.port.descriptors()
 	if c.port.Sessions {
 		b.usedBySessions -= c.port.descriptors()
 	}

@@ -192,3 +192,15 @@ func TestAdmitWaitsUntilEvictedConnectionsAreClosed(t *testing.T) {
 		}
 	})
 }
+
+func TestManyLightAddressesLeaveRoomForOtherPorts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := NewFileBudget(256)
+		for host := range byte(200) {
+			connectTo(b, etcdPort, 1+host, 1)
+		}
+		if http, dns := connectTo(b, httpPort, 201, 9), connectTo(b, dnsPort, 202, 1); len(http) != 4 || len(dns) != 1 {
+			t.Errorf("admitted %d HTTP and %d DNS connections, want 4 and 1", len(http), len(dns))
+		}
+	})
+}

@@ -58,6 +58,9 @@ const (
 	// sessionFileShare limits the precedence of connections with sessions to 1/sessionFileShare of
 	// the process's file descriptors. Otherwise, leaked sessions could keep out all other clients.
 	sessionFileShare = 2
+	// Each port may use 1/guaranteedFileShare of the process's file descriptors, even if the other ports
+	// have used up the [FileBudget].
+	guaranteedFileShare = 64
 	// alertDelay is how long the alert that rejects a client's certificate is delayed, so that the
 	// client can send its first request. See [lateAlert].
 	alertDelay = 50 * time.Millisecond

@@ -14,7 +14,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -39,9 +38,10 @@ const (
 //
 // A later call can share a Large for as long as anything refers to the Large.
 type Large struct {
-	size   int
-	digest Digest
-	done   chan struct{} // closed when the transfer has ended
+	size     int
+	digest   Digest
+	done     chan struct{} // closed when the transfer has ended
+	received atomic.Int64  // the bytes that have arrived
 
 	mu      sync.Mutex
 	callers map[*QueryRequest]struct{} // the calls that wait for the transfer
@@ -109,6 +109,7 @@ func (l *Large) transfer(stream grpc.ClientStream, first []byte) {
 			break
 		}
 		parts, missing = append(parts, part), missing-len(part)
+		l.received.Store(int64(l.size - missing))
 		l.mu.Lock()
 		for r := range l.callers {
 			r.progress()
@@ -193,12 +194,16 @@ func (c *Client) receiveLarge(ctx context.Context, s *replyStream, r *QueryReque
 			"the response has %d bytes, but agent %s accepts at most %d, because its memory limit is %d bytes (%s); request less data, or ask a server that stores the data",
 			head.total, c.cfg.ID, limit.Response(), limit.Bytes, limit.Source)}
 	}
+	turn := &hedgeTurn{overtaken: make(chan struct{})}
 	if r.Hedge != nil && int64(head.total) > limit.HedgedResponse() {
-		if !r.Hedge.acquire(ctx, r) {
+		if !r.Hedge.acquire(ctx, turn, r) {
 			return nil, ctx.Err()
 		}
-		// After a success, the other attempts must keep waiting until the caller cancels them.
-		defer func() { r.Hedge.receiving.Store(err == nil) }()
+		defer func() {
+			if err != nil { // after a success, the other attempts must wait until the caller cancels them
+				r.Hedge.release()
+			}
+		}()
 	}
 	// The transfer must continue for the other calls that share it, even if this call is canceled.
 	if !s.detach() {
@@ -210,6 +215,7 @@ func (c *Client) receiveLarge(ctx context.Context, s *replyStream, r *QueryReque
 		l = s.conn.large.share(largeKey{sha256.Sum256(r.Query), head.digest, r.Sharing}, r, own)
 	}
 	defer l.leave(r)
+	turn.body.Store(l)
 	if l == own {
 		go l.transfer(s.ClientStream, first)
 	} else {
@@ -218,24 +224,9 @@ func (c *Client) receiveLarge(ctx context.Context, s *replyStream, r *QueryReque
 	select {
 	case <-l.done:
 		return l, l.err
+	case <-turn.overtaken:
+		return nil, errOvertaken
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-}
-
-// Hedge coordinates the attempts of a hedged read, which is a read that is also sent to a second
-// server if the first one is slow. If several copies of the response might not fit into memory, only
-// one attempt at a time receives the response. The zero value is ready to use.
-type Hedge struct{ receiving atomic.Bool }
-
-// acquire waits until no other attempt is receiving the response, and returns false if ctx is done
-// first. The wait counts as progress for r, because r's server is not the cause of the delay.
-func (h *Hedge) acquire(ctx context.Context, r *QueryRequest) bool {
-	for !h.receiving.CompareAndSwap(false, true) {
-		if !backoff.Sleep(ctx, hedgePoll) {
-			return false
-		}
-		r.progress()
-	}
-	return true
 }

@@ -13,6 +13,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
+
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -127,8 +131,8 @@ func TestSourceOfAnotherSizeIsAnError(t *testing.T) {
 		c := client(t, start(t, replying(func(context.Context, *QueryRequest) Reply {
 			return Reply{Source: &Source{largeSize, inPieces(pattern(written))}}
 		}), nil), nil)
-		if got := await(t, "the error", ask(t.Context(), c, QueryRequest{Sharing: ShareDecoded})); got.err == nil {
-			t.Errorf("%d bytes were accepted as %d", written, largeSize)
+		if got := await(t, "the error", ask(t.Context(), c, QueryRequest{Sharing: ShareDecoded})); got.err == nil || !strings.Contains(got.err.Error(), "was announced") {
+			t.Errorf("%d bytes instead of %d gave %v", written, largeSize, got.err)
 		}
 	}
 }
@@ -307,6 +311,7 @@ func TestHedgedReadReceivesOneHugeResponseAtATime(t *testing.T) {
 			ctx, giveUp := context.WithCancel(t.Context())
 			defer giveUp()
 			hedge := new(Hedge)
+			hedge.overtook.Store(true) // on a busy machine, the second attempt could otherwise replace the first
 			first := ask(ctx, calls, QueryRequest{Token: "1", Sharing: ShareDecoded, Hedge: hedge})
 			awaitCallers(t, calls, 1)
 			progress, progressed := signal()
@@ -321,11 +326,81 @@ func TestHedgedReadReceivesOneHugeResponseAtATime(t *testing.T) {
 			await(t, "the first attempt", first)
 			close(p.resume)
 			bodyOf(t, await(t, "the second attempt", second))
-			if hedge.receiving.Load() != (c.receiving == 1) {
+			if (hedge.receiving.Load() != nil) != (c.receiving == 1) {
 				t.Error("a third attempt could receive another copy after the success")
 			}
 		})
 	}
+}
+
+func TestSlowHugeResponseIsOvertaken(t *testing.T) {
+	t.Parallel()
+	p, c := startPausing(t, withMemory(2*largeSize))
+	hedge := new(Hedge)
+	first := ask(t.Context(), c, QueryRequest{Token: "1", Sharing: ShareDecoded, Hedge: hedge})
+	awaitCallers(t, c, 1)
+	second := ask(t.Context(), c, QueryRequest{Token: "2", Sharing: ShareDecoded, Hedge: hedge})
+	if err := await(t, "the slow attempt", first).err; err != errOvertaken || !TryElsewhere(err) {
+		t.Errorf("the slow attempt got %v", err)
+	}
+	close(p.resume)
+	bodyOf(t, await(t, "the second attempt", second))
+}
+
+func TestOnlyAnAttemptThatIsFarBehindIsOvertakenAndOnlyOnce(t *testing.T) {
+	for _, c := range []struct {
+		received           int64
+		again, isOvertaken bool
+	}{{24, false, true}, {25, false, false}, {24, true, false}} {
+		synctest.Test(t, func(t *testing.T) {
+			var hedge Hedge
+			current, body := &hedgeTurn{overtaken: make(chan struct{})}, &Large{size: 100}
+			body.received.Store(c.received)
+			current.body.Store(body)
+			hedge.receiving.Store(current)
+			hedge.overtook.Store(c.again)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			began := time.Now()
+			go hedge.acquire(ctx, &hedgeTurn{}, &QueryRequest{})
+			select {
+			case <-current.overtaken:
+			case <-ctx.Done():
+			}
+			if took := time.Since(began); (took == overtakeDelay) != c.isOvertaken {
+				t.Errorf("%+v: the wait ended after %v", c, took)
+			}
+		})
+	}
+}
+
+// An agent of the previous release would take the digest for the length of the body.
+func TestDigestIsSentOnlyToCallersThatAcceptIt(t *testing.T) {
+	for agent, want := range map[string]Digest{largeReplies: {}, largeReplies + " " + digests: {7}} {
+		stream := &recordingStream{ctx: metadata.NewIncomingContext(t.Context(), metadata.Pairs("user-agent", agent))}
+		if err := sendReply(stream, Reply{Body: pattern(largeSize), Digest: Digest{7}}); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := decodeReply(stream.first, 0); err != nil || got.digest != want || got.total != largeSize {
+			t.Errorf("%s: got the digest %x and the length %d: %v", agent, got.digest, got.total, err)
+		}
+	}
+}
+
+// recordingStream keeps the first message that is sent on it.
+type recordingStream struct {
+	grpc.ServerStream
+	ctx   context.Context
+	first []byte
+}
+
+func (s *recordingStream) Context() context.Context { return s.ctx }
+
+func (s *recordingStream) SendMsg(m any) error {
+	if s.first == nil {
+		s.first = m.(mem.BufferSlice).Materialize()
+	}
+	return nil
 }
 
 func TestRelayedBodyKeepsItsDigest(t *testing.T) {

@@ -112,9 +112,10 @@ const (
 	// Streaming a smaller body would save nothing, because the buffers of a stream take about as much.
 	LargeBytes = 128 << 10
 
-	// hedgePoll is how often an attempt of a hedged read checks whether it may receive its response;
-	// see [Hedge].
-	hedgePoll = 100 * time.Millisecond
+	// hedgePoll is how often an attempt of a hedged read checks whether it may receive its response.
+	// After overtakeDelay, it may replace an attempt that is slow; see [Hedge].
+	hedgePoll     = 100 * time.Millisecond
+	overtakeDelay = time.Second
 
 	// MaxRequestBytes is the size limit of a command or query. It allows for the largest log entry,
 	// which has 16 MiB, and some overhead.

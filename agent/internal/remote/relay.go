@@ -46,7 +46,7 @@ func (h *relay) do(ctx context.Context, r request, each func(rpc.Reply) error) e
 			switch {
 			case mvcc.CodeOf(err) == mvcc.NoPath, errors.Is(err, errOldServer):
 				unknown = true
-			case !retry, rpc.Leaderless(err):
+			case !retry, rpc.Leaderless(err), timedOutAtGateway(err):
 				return false, err
 			case ctx.Err() != nil:
 				return false, ctx.Err()
@@ -62,6 +62,12 @@ func (h *relay) do(ctx context.Context, r request, each func(rpc.Reply) error) e
 		// query may have used up that time before its server failed.
 		Progress: func() bool { return rounds == 1 },
 	}.Run(ctx)
+}
+
+// timedOutAtGateway reports whether the local server has responded that the other datacenter took too
+// long, as opposed to a timeout of the connection to the local server.
+func timedOutAtGateway(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) && !rpc.Unsent(err) && !rpc.Lost(err)
 }
 
 // known asks the local servers for the list of datacenters. If no server responds, it returns the

@@ -3,6 +3,7 @@ package remote
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -228,6 +229,7 @@ func TestRelay(t *testing.T) {
 		"target without leader": {command, &mvcc.Error{Code: mvcc.NoLeader}, nil, mvcc.NoLeader, 1, false},
 		"one old server":        {change, &mvcc.Error{Code: mvcc.Invalid, Text: "the call 0xef needs a newer Muster"}, nil, 0, 2, false},
 		"only old servers":      {read, errOldServer, errOldServer, mvcc.NoPath, 2, false},
+		"target timed out":      {read, fmt.Errorf("%w", context.DeadlineExceeded), nil, mvcc.Internal, 1, false},
 		"local server killed":   {command, errRefused(), nil, 0, 2, true},
 		"write interrupted":     {command, io.EOF, nil, mvcc.Timeout, 1, false},
 	} {
