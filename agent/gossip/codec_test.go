@@ -118,10 +118,10 @@ func TestMessagesComeBack(t *testing.T) {
 		}
 	}
 	largest := message{
-		kind: kindEvent, time: maxTime - 1, name: strings.Repeat("n", maxName), incarnation: 1, id: 1, payload: make([]byte, MaxEvent),
+		kind: kindEvent, time: maxTime - 1, name: strings.Repeat("n", maxName), incarnation: 1, id: 1, payload: make([]byte, 512),
 	}.encode()
-	if limit := packetSize - 100; len(largest) > limit+60 {
-		t.Errorf("the largest event takes %d bytes", len(largest))
+	if len(largest) > maxGossiped {
+		t.Errorf("the largest user event takes %d bytes, and would not be gossiped", len(largest))
 	}
 }
 

@@ -32,6 +32,9 @@ func (p *Pool) Locate(m *Member, other netip.Addr) Location {
 		return AtListedAddress
 	}
 	c := candidate{name: m.Name, at: netip.AddrPortFrom(other, m.Port)}
+	if p.roundTrip(c.at) == 0 { // an agent that has moved is probably as far away as before
+		p.noteRoundTrip(c.at, p.roundTrip(m.AddrPort()))
+	}
 	responds := p.respondsToPing(c)
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()

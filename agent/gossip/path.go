@@ -48,7 +48,7 @@ func (p *Pool) TestPath(ctx context.Context, m *Member) PathFault {
 	switch udp, tcp := p.testPackets(ctx, m), <-stream; {
 	case tcp == PathWorks:
 		return udp
-	case udp == PathNoUDP, tcp == PathHung, tcp == PathSmallOnly:
+	case udp == PathNoUDP, tcp == PathHung, tcp == PathSmallOnly, tcp == PathSlow:
 		return tcp
 	}
 	return PathNoTCP
@@ -61,7 +61,7 @@ func (p *Pool) testPackets(ctx context.Context, m *Member) PathFault {
 	lost, result := 0, make(chan bool, 1)
 	for len(trips)+lost < pathPings && ctx.Err() == nil {
 		began := time.Now()
-		p.tasks.run(func() { result <- p.ping(m.Name, m.AddrPort()) })
+		p.tasks.run(func() { result <- p.pingUDP(m.Name, m.AddrPort()) })
 		select {
 		case <-ctx.Done():
 		case ok := <-result:
@@ -87,36 +87,61 @@ func (p *Pool) testPackets(ctx context.Context, m *Member) PathFault {
 // as lost only if a later small ping succeeds. Otherwise a pause of either agent would look like a
 // path that drops large packets.
 func (p *Pool) testStreams(ctx context.Context, m *Member) PathFault {
-	if small := p.testStream(ctx, m, 0); small != PathWorks {
+	small, roundTrip := p.pingTCP(ctx, m.Name, m.AddrPort())
+	switch {
+	case p.isFar(roundTrip) && (small == PathWorks || small == PathHung):
+		// UDP pings time out at this distance although nothing is lost, and the deadline of ctx may have
+		// ended the TCP ping too.
+		return PathSlow
+	case small != PathWorks:
 		return small
 	}
 	large := make(chan PathFault, 1)
-	go func() { large <- p.testStream(ctx, m, largePingBytes) }()
+	go func() {
+		fault, _ := p.pingStream(ctx, m.Name, m.AddrPort(), largePingBytes)
+		large <- fault
+	}()
 	select {
 	case <-large:
 		return PathWorks
 	case <-time.After(largePingWait):
 	}
-	if again, lost := p.testStream(ctx, m, 0), <-large == PathHung; again == PathWorks && lost {
+	again, _ := p.pingTCP(ctx, m.Name, m.AddrPort())
+	if lost := <-large == PathHung; again == PathWorks && lost {
 		return PathSmallOnly
 	}
 	return PathWorks
 }
 
-// testStream sends memberlist's TCP ping, with the given number of padding bytes, which the
-// receiver ignores. It encodes the ping itself, because memberlist does not export that operation.
-func (p *Pool) testStream(ctx context.Context, m *Member, padding uint16) PathFault {
+// pingTCP sends memberlist's TCP ping to the member with the given name. It also returns the shorter
+// of the ping's two round trips, because a lost packet or a busy agent can prolong either one. ctx must
+// have a deadline.
+func (p *Pool) pingTCP(ctx context.Context, name string, at netip.AddrPort) (PathFault, time.Duration) {
+	return p.pingStream(ctx, name, at, 0)
+}
+
+// pingStream is pingTCP with a number of padding bytes, which the receiver ignores. The padding is sent
+// in packets of full size, to show whether the network carries such packets for applications.
+func (p *Pool) pingStream(ctx context.Context, name string, at netip.AddrPort, padding uint16) (PathFault, time.Duration) {
+	began := time.Now()
 	deadline, _ := ctx.Deadline()
-	conn, err := p.transport.dial(m.AddrPort(), time.Until(deadline))
+	conn, err := p.transport.dialWith(p.transport.connectUnlimited, at, time.Until(deadline))
 	if errno.Is(err, syscall.ECONNREFUSED) {
-		return PathClosed
+		return PathClosed, 0
 	} else if err != nil {
-		return PathSilent
+		return PathSilent, 0
 	}
 	defer conn.Close()
+	connected := time.Now()
 	_ = conn.SetDeadline(deadline)
+	fault := p.pingOver(conn, name, padding)
+	return fault, min(connected.Sub(began), time.Since(connected))
+}
+
+// pingOver encodes the ping itself, because memberlist does not export its TCP ping.
+func (p *Pool) pingOver(conn net.Conn, name string, padding uint16) PathFault {
 	ping := append([]byte{wirePing}, "\x83\xa5SeqNo\x01\xa4Node\xda"...) // MessagePack
-	ping = append(binary.BigEndian.AppendUint16(ping, uint16(len(m.Name))), m.Name...)
+	ping = append(binary.BigEndian.AppendUint16(ping, uint16(len(name))), name...)
 	ping = append(binary.BigEndian.AppendUint16(append(ping, "\xa3Pad\xda"...), padding), make([]byte, padding)...)
 	keys := p.keyring.keys()
 	if len(keys) > 0 && p.sealsOutgoing {

@@ -17,11 +17,10 @@ import (
 // partition.
 type searcher struct {
 	*common
-	joiner     *joiner
-	rejoiner   *rejoiner
-	replaced   *replacements
-	snapshot   *snapshot
-	testStream func(ctx context.Context, m *Member, padding uint16) PathFault
+	joiner   *joiner
+	rejoiner *rejoiner
+	replaced *replacements
+	snapshot *snapshot
 
 	foreign blocklist // addresses at which another cluster responded recently
 	lastAck time.Time // guarded by the table's mutex
@@ -70,7 +69,8 @@ func (s *searcher) contact(ctx context.Context, targets []absentee) (joined int,
 	responses := make(chan response, len(targets))
 	for _, a := range targets {
 		s.tasks.run(func() {
-			responses <- response{a, s.testStream(pings, &Member{Name: a.name, Addr: a.at.Addr(), Port: a.at.Port()}, 0)}
+			fault, _ := s.pingTCP(pings, a.name, a.at)
+			responses <- response{a, fault}
 		})
 	}
 	joinedRole := map[bool]bool{} // a client agent joins one server and one client agent

@@ -3,7 +3,6 @@ package gossip
 import (
 	"errors"
 	"log/slog"
-	"net"
 	"net/netip"
 	"sync/atomic"
 	"time"
@@ -34,9 +33,8 @@ func (broadcast) Finished() {}
 // UniqueBroadcast tells memberlist's queue that this message never replaces another one.
 func (broadcast) UniqueBroadcast() {}
 
-// messenger sends messages to other members by gossip or in direct packets, and starts pings and
-// state exchanges. sendToAll, refute and heard lock the table's mutex, so their callers must not
-// hold it.
+// messenger sends messages to other members by gossip or in direct packets, and starts state
+// exchanges. sendToAll, refute and heard lock the table's mutex, so their callers must not hold it.
 type messenger struct {
 	list   atomic.Pointer[memberlist.Memberlist] // nil while memberlist starts
 	queue  *memberlist.TransmitLimitedQueue
@@ -53,21 +51,27 @@ func newMessenger(retransmitMult int, table *table, tasks *tasks, logger *slog.L
 	}}
 }
 
-// gossip queues a message for a few random members, which relay it in turn.
-func (s *messenger) gossip(m message) {
-	s.queue.QueueBroadcast(broadcast{m.encode()})
+// gossip queues a message for a few random members, which relay it in turn. It returns false if the
+// message fits in no packet, because such a message would stay in the queue forever.
+func (s *messenger) gossip(m message) bool {
+	b := m.encode()
+	if len(b) > maxGossiped {
+		return false
+	}
+	s.queue.QueueBroadcast(broadcast{b})
 	if s.queue.NumQueued() > maxQueue {
 		s.queue.Prune(maxQueue)
 	}
+	return true
 }
 
 // sendToAll gossips a message, and also sends it directly to every member. In a large pool, or when
-// many members fail together, only the servers get it directly.
+// many members fail together, only the servers get a gossiped message directly.
 func (s *messenger) sendToAll(m message) {
-	s.gossip(m)
+	gossiped := s.gossip(m)
 	s.table.mu.Lock()
 	recipients := s.table.others()
-	if len(recipients) > maxDirect || !s.direct.AllowN(time.Now(), len(recipients)) {
+	if gossiped && (len(recipients) > maxDirect || !s.direct.AllowN(time.Now(), len(recipients))) {
 		recipients = s.table.servers.alive(s.table.self.name)
 	}
 	to := addresses(recipients)
@@ -104,27 +108,6 @@ func (s *messenger) sendOnce(to []memberlist.Address, b []byte) {
 			s.logger.Debug("cannot send a gossip packet", "to", a.Addr, "error", err)
 		}
 	}
-}
-
-// ping reports whether the member with the given name responds at the address. An agent with
-// another name at that address does not respond.
-func (s *messenger) ping(name string, at netip.AddrPort) bool {
-	list := s.list.Load()
-	if list == nil {
-		return false
-	}
-	_, err := list.Ping(name, net.UDPAddrFromAddrPort(at))
-	return err == nil
-}
-
-// respondsToPing reports whether the candidate responds to at least one of two pings.
-func (s *messenger) respondsToPing(c candidate) bool {
-	for range 2 {
-		if s.ping(c.name, c.at) {
-			return true
-		}
-	}
-	return false
 }
 
 // exchange performs a state exchange with the agent at the address, whatever its name.

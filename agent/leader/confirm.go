@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -64,19 +65,7 @@ func (d *Deps) confirm(ctx context.Context, suspects, all []gossip.Member) (fail
 	rand.Shuffle(len(suspects), func(i, j int) { suspects[i], suspects[j] = suspects[j], suspects[i] })
 	suspects = suspects[:min(len(suspects), maxSuspects)]
 	sample := d.sampleClients(all)
-	names := slices.Clone(sample)
-	for _, m := range suspects {
-		if !slices.Contains(sample, m.Name) {
-			names = append(names, m.Name)
-		}
-	}
-	reached := d.Reach(ctx, names)
-	lost := 0
-	for _, name := range sample {
-		if !reached[name] {
-			lost++
-		}
-	}
+	reached, lost := d.ping(ctx, suspects, sample)
 	waiting := d.noteIsolation(lost, len(sample))
 	for _, m := range suspects {
 		if !reached[m.Name] && (!waiting || m.IsServer() || m.Stopping) {
@@ -85,6 +74,47 @@ func (d *Deps) confirm(ctx context.Context, suspects, all []gossip.Member) (fail
 	}
 	return d.withoutRejoined(ctx, failed)
 }
+
+// ping has all servers ping the suspects and the sample. It returns the members that respond, and how
+// many of the sample do not.
+//
+// A ping of a far member takes seconds, which would delay the failure of a near host. The far members of
+// the sample are therefore pinged only if the responses of the others do not rule out an isolation.
+func (d *Deps) ping(ctx context.Context, suspects, sample []gossip.Member) (reached map[string]bool, lost int) {
+	var names, far []string
+	for _, m := range suspects {
+		names = append(names, m.Name)
+	}
+	isFar := func(m gossip.Member) bool { return d.IsFar != nil && d.IsFar(&m) }
+	waitsAnyway := slices.ContainsFunc(suspects, isFar)
+	for _, m := range sample {
+		switch {
+		case slices.Contains(names, m.Name):
+		case isFar(m) && !waitsAnyway:
+			far = append(far, m.Name)
+		default:
+			names = append(names, m.Name)
+		}
+	}
+	countLost := func() (n int) {
+		for _, m := range sample {
+			if !reached[m.Name] {
+				n++
+			}
+		}
+		return n
+	}
+	reached = d.Reach(ctx, names)
+	if len(far) > 0 && mayBeIsolated(countLost(), len(sample)) {
+		// Ping the suspects again, because the network may recover while the far members respond.
+		maps.Copy(reached, d.Reach(ctx, append(far, names[:len(suspects)]...)))
+	}
+	return reached, countLost()
+}
+
+// mayBeIsolated reports whether so many of the asked client agents are silent that the servers' own
+// network may be at fault.
+func mayBeIsolated(lost, asked int) bool { return lost >= minLost && 5*lost > 2*asked }
 
 // withoutRejoined removes from failed the members that have rejoined while the pings were pending,
 // and that respond now. Such an agent may have restarted, found its node healthy, and kept the
@@ -108,21 +138,21 @@ func (d *Deps) withoutRejoined(ctx context.Context, failed []memberUpdate) []mem
 	return slices.DeleteFunc(failed, func(u memberUpdate) bool { return reached[u.member.Name] })
 }
 
-// sampleClients returns the names of up to sampleSize random client agents whose nodes are healthy
-// in the catalog. The leader pings this sample because gossip detects failures one at a time, so
+// sampleClients returns up to sampleSize random client agents whose nodes are healthy in the
+// catalog. The leader pings this sample because gossip detects failures one at a time, so
 // the first failure does not show whether all agents are unreachable. Agents that have announced
 // their stop are left out, because their silence says nothing about the servers' network.
-func (d *Deps) sampleClients(all []gossip.Member) (names []string) {
+func (d *Deps) sampleClients(all []gossip.Member) (sample []gossip.Member) {
 	for _, i := range rand.Perm(len(all)) {
 		m := &all[i]
 		if m.IsServer() || m.Stopping || (m.Status != gossip.Alive && m.Status != gossip.Failed) || d.Crashed(m.Name) || !d.isPassing(m.Name) {
 			continue
 		}
-		if names = append(names, m.Name); len(names) == sampleSize {
+		if sample = append(sample, *m); len(sample) == sampleSize {
 			break
 		}
 	}
-	return names
+	return sample
 }
 
 // isolation is a period in which the servers reach fewer than half of the client agents.
@@ -148,7 +178,7 @@ func (d *Deps) noteIsolation(lost, asked int) bool {
 	// Isolation begins when more than half of the sample is unresponsive, and continues while more
 	// than two fifths are. The lower second threshold keeps sampling noise from ending the wait
 	// early.
-	i.lastRound = lost >= minLost && (2*lost > asked || (suspectIsolation && 5*lost > 2*asked))
+	i.lastRound = mayBeIsolated(lost, asked) && (2*lost > asked || suspectIsolation)
 	if i.lastRound {
 		if now.Sub(i.seen) > isolationGrace {
 			i.began, i.blackout = now, time.Time{}

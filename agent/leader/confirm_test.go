@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/health"
 )
@@ -74,6 +75,54 @@ func TestFailuresAreConfirmed(t *testing.T) {
 				}
 				if took < c.failsAfter || took > c.failsAfter+2*confirmInterval {
 					t.Errorf("c10 is critical after %v, want %v", took, c.failsAfter)
+				}
+			})
+		})
+	}
+}
+
+// Gossip reports that c10 has failed. Reach takes farTime if it includes a far member.
+func TestFarAgentsDelayOnlyDecisionsThatNeedThem(t *testing.T) {
+	const farTime = 2 * time.Second
+	for name, c := range map[string]struct {
+		far, silent []int // among ten client agents, of which the first has failed
+		failsAfter  time.Duration
+	}{
+		"a few others are far":     {far: []int{7, 8, 9}, silent: []int{0}},
+		"most others are far":      {far: []int{2, 3, 4, 5, 6, 7, 8, 9}, silent: []int{0}, failsAfter: farTime},
+		"all are far":              {far: []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}, silent: []int{0}, failsAfter: farTime},
+		"the far ones are cut off": {far: []int{4, 5, 6, 7, 8, 9}, silent: []int{0, 4, 5, 6, 7, 8, 9}, failsAfter: isolationGrace + farTime},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				for i := range 10 {
+					w.members = append(w.members, member(fmt.Sprint("c", 10+i), gossip.RoleClient, gossip.Alive))
+				}
+				among := func(list []int, name string) bool { return slices.Contains(list, int(name[2]-'0')) }
+				d := w.deps()
+				d.Crashed = func(string) bool { return false }
+				d.IsFar = func(m *gossip.Member) bool { return among(c.far, m.Name) }
+				d.Reach = func(ctx context.Context, names []string) map[string]bool {
+					if slices.ContainsFunc(names, func(name string) bool { return among(c.far, name) }) {
+						backoff.Sleep(ctx, farTime)
+					}
+					reached := map[string]bool{}
+					for _, name := range names {
+						reached[name] = !among(c.silent, name)
+					}
+					return reached
+				}
+				go func() { _ = Run(t.Context(), d) }()
+				synctest.Wait()
+				members, began := slices.Clone(w.Members()), time.Now()
+				members[1].Status = gossip.Failed
+				w.change(members...)
+				for w.liveness("c10").Status == health.Passing && time.Since(began) < time.Hour {
+					time.Sleep(100 * time.Millisecond) // in virtual time
+				}
+				if took := time.Since(began); took < c.failsAfter || took > c.failsAfter+c.failsAfter/10+200*time.Millisecond {
+					t.Errorf("the node failed after %v, want %v", took, c.failsAfter)
 				}
 			})
 		})

@@ -4,7 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/leader"
@@ -26,34 +29,63 @@ func (i *Inspector) AnswerReach(ctx context.Context, _ *rpc.QueryRequest, body [
 	return peer.SendJSON(send, i.Members.Reach(ctx, names))
 }
 
+// maxBlindRounds is how often [Inspector.Reach] repeats its pings while it hears from nobody.
+const maxBlindRounds = 10
+
 // Reach pings the named members from this server and from all other servers, and returns the
-// members that responded to any of them. A server that replies too late, or runs an earlier
-// release, contributes no names.
+// members that responded to any of them. A server that replies too late contributes no names.
+//
+// If neither a member nor another server has responded, the round says nothing about the members. This
+// server may be cut off from gossip, and the replies of the other servers may be late or lost with their
+// connections. A leader has a quorum, so some other voter is running, and Reach repeats the round.
 func (i *Inspector) Reach(ctx context.Context, names []string) map[string]bool {
-	ctx, cancel := context.WithTimeout(ctx, 2*i.Members.ReachTime())
+	for round := 1; ; round++ {
+		reached, replies := i.reachOnce(ctx, names)
+		if len(reached) > 0 || replies > 0 || round == maxBlindRounds || !i.hasOtherVoters() || !backoff.Sleep(ctx, i.Members.ReachTime()) {
+			return reached
+		}
+	}
+}
+
+func (i *Inspector) hasOtherVoters() bool {
+	return slices.ContainsFunc(i.Members.Peers(), func(p consensus.Peer) bool { return p.Voter && p.ID != i.Members.ID })
+}
+
+// reachOnce runs one round of pings. replies is the number of other servers that have taken part.
+func (i *Inspector) reachOnce(ctx context.Context, names []string) (reached map[string]bool, replies int) {
+	type result struct {
+		reached []string
+		replies int
+	}
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	query, _ := json.Marshal(names) // encoding strings cannot fail
-	servers := i.Members.Servers()
-	results, asked := make(chan []string, len(servers)+1), 1
-	go func() { results <- i.Members.Reach(ctx, names) }()
+	servers, timeout := i.Members.Servers(), i.Members.ReachTime(names...)+i.Members.ReachTime()
+	results, asked := make(chan result, len(servers)+1), 1
+	go func() { results <- result{reached: i.Members.Reach(ctx, names)} }()
 	for _, s := range servers {
 		if s.ID == i.Members.ID || s.Status == gossip.Left || i.Members.Crashed(s.Name) {
 			continue
 		}
 		asked++
 		go func() {
-			var reached []string
-			if body, err := i.Call(ctx, s.ID, method.Reach.Request(query)); err == nil {
-				_ = json.Unmarshal(body, &reached)
+			// The call takes one round trip, and the members may be that much farther from the other server.
+			ctx, cancel := context.WithTimeout(ctx, timeout+2*i.Members.RoundTrip(&s))
+			defer cancel()
+			var r result
+			if body, err := i.Call(ctx, s.ID, method.Reach.Request(query)); err == nil && json.Unmarshal(body, &r.reached) == nil {
+				r.replies = 1
 			}
-			results <- reached
+			results <- r
 		}()
 	}
-	reached := map[string]bool{}
+	reached = map[string]bool{}
 	for ; asked > 0 && len(reached) < len(names); asked-- {
-		for _, name := range <-results {
+		r := <-results
+		replies += r.replies
+		for _, name := range r.reached {
 			reached[name] = true
 		}
 	}
-	return reached
+	return reached, replies
 }
