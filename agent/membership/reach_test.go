@@ -57,7 +57,7 @@ func TestRoundWithoutAnyResponseProvesNothing(t *testing.T) {
 			const own = "00000000-0000-0000-0000-000000000001"
 			peers := []consensus.Peer{{ID: own, Voter: true}, {ID: "other", Voter: !c.onlyVoter}}
 			calls := 0
-			i := &Inspector{Members: &Members{Pool: pools[0], ID: own, Peers: func() []consensus.Peer { return peers }}}
+			i := &Inspector{Members: &Members{Pool: pools[0], Cluster: &Cluster{pool: pools[0]}, ID: own, Peers: func() []consensus.Peer { return peers }}}
 			i.Call = func(context.Context, string, []byte) ([]byte, error) {
 				if calls++; calls <= c.failures {
 					return nil, errors.New("the connection was closed")
