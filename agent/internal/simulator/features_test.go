@@ -72,6 +72,9 @@ func (h *history) chooseFeatures(r *rand.Rand) {
 
 // settings returns the configuration that the features need on every agent.
 func (h *history) settings(server bool) (hcl []string) {
+	if h.tls != "" {
+		hcl = append(hcl, h.tls)
+	}
 	if h.with[withACLs] {
 		tokens := `agent = "T" default = "T"`
 		if server {

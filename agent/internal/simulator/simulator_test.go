@@ -142,6 +142,8 @@ type history struct {
 	snapshotThreshold, trailingLogs int
 	// retryJoin is the retry_join setting of all agents.
 	retryJoin string
+	// tls is the tls block of all agents, or empty.
+	tls string
 	// with holds the history's features.
 	with map[string]bool
 	// clientAgents is empty without [withAgents].
