@@ -131,6 +131,19 @@ func (s *Store) preferServerWithLeader(ctx context.Context, servers []string) ([
 	return slices.Concat(servers[i:i+1], servers[:i], servers[i+1:]), nil
 }
 
+// FindsLeader probes the other servers, and reports whether one of them has a leader. If so, later
+// requests try that server first.
+func (s *Store) FindsLeader(ctx context.Context) bool {
+	servers := s.Servers.List()
+	id, _ := s.Servers.leaderProbe.Do(ctx)
+	i := slices.Index(servers, id)
+	if i < 0 {
+		return false
+	}
+	s.Servers.suspect(servers[:i])
+	return true
+}
+
 // demote reports to the router that a server could not serve a write, so that other servers are
 // tried first.
 func (s *Store) demote(id string, err error) {

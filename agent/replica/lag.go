@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -23,6 +24,8 @@ type lagMonitor struct {
 	overdue atomic.Bool
 	// strikes counts the consecutive checks at which this follower lagged despite contact with a leader.
 	strikes atomic.Int64
+	// cutOff and detached are the results of [Store.CutOff] and [Store.Detached].
+	cutOff, detached atomic.Bool
 	// interrupt holds a context that is canceled when the blocking queries that are waiting now
 	// must return because of lag. It is nil until [Store.WatchLag] runs.
 	interrupt atomic.Pointer[context.Context]
@@ -64,14 +67,50 @@ func (s *Store) Behind() error {
 	return &mvcc.Error{Code: mvcc.NotReady, Text: "the server hears from the leader, but does not keep up with its log"}
 }
 
+// CutOff reports whether this follower's calls to a leader have been failing for longer than the
+// lag limit of [Store.WatchLag]. A follower that is merely slow to receive or apply the log is not
+// cut off.
+func (s *Store) CutOff() bool { return s.lagging.cutOff.Load() }
+
+// Detached reports whether this server was cut off from a leader that another server could use, and
+// has not caught up since. The caller should then send requests to another server.
+//
+// The result stays true during an election, and after the link to the leader has returned. Until
+// this server has caught up, its state could list instances that have failed meanwhile.
+func (s *Store) Detached() bool { return s.lagging.detached.Load() }
+
+// watchDetached updates [Store.Detached] until ctx is done. Being cut off is not enough to detach
+// this server. During an election, after the loss of the quorum, or while this server has no
+// network, no other server can help, so requests that were sent there would only be delayed.
+func (s *Store) watchDetached(ctx context.Context, limit func() time.Duration) {
+	// A probe's result takes effect one interval later. If the probe has succeeded because an
+	// election has just ended, this server reaches the new leader in that interval.
+	for leaderElsewhere := false; backoff.Sleep(ctx, lagInterval); {
+		switch {
+		case s.Lag() <= limit():
+			leaderElsewhere = false
+			s.lagging.detached.Store(false)
+		case !s.CutOff() || !s.caughtUp.Load():
+			leaderElsewhere = false
+		case leaderElsewhere:
+			s.lagging.detached.Store(true)
+		default:
+			leaderElsewhere = s.LeaderElsewhere(ctx)
+		}
+	}
+}
+
 // WatchLag measures [Store.Lag] until ctx is done. The lag limit is [rpc.MaxLag] multiplied by
 // factor(). While this server's lag exceeds the limit, WatchLag makes all blocking queries return,
 // and does so again at intervals of the limit. Their callers can then move to another server.
 func (s *Store) WatchLag(ctx context.Context, factor func() int) error {
 	var measuring sync.WaitGroup
 	defer measuring.Wait()
-	measuring.Go(func() { s.measureLag(ctx) })
 	limit := func() time.Duration { return rpc.MaxLag * time.Duration(factor()) }
+	measuring.Go(func() { s.measureLag(ctx, limit) })
+	if s.LeaderElsewhere != nil {
+		measuring.Go(func() { s.watchDetached(ctx, limit) })
+	}
 	tick := time.NewTicker(lagInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
@@ -115,12 +154,18 @@ type commitSample struct {
 //
 // The commit index in Raft's own requests cannot be used for this, because the follower does not
 // know how long such a request was in transit.
-func (s *Store) measureLag(ctx context.Context) {
+//
+// measureLag also updates [Store.CutOff], because the samples are calls to the leader.
+func (s *Store) measureLag(ctx context.Context, limit func() time.Duration) {
 	var pending []commitSample
+	sampled := time.Now() // when a sample last succeeded
 	for m := &s.lagging; ctx.Err() == nil; {
 		round, cancel := context.WithTimeout(ctx, lagInterval)
 		leading, late := s.Node.Leading(), false
-		if sample, err := s.sampleCommit(ctx, leading); err == nil {
+		sample, err := s.sampleCommit(ctx, leading)
+		m.cutOff.Store(err != nil && !leading && time.Since(sampled) > limit())
+		if err == nil {
+			sampled = time.Now()
 			pending = append(pending[:min(len(pending), maxCommitSamples-1)], sample)
 			late = s.Node.WaitApplied(round, sample.index) != nil
 		}

@@ -24,6 +24,9 @@ type lagPair struct {
 	leader, follower *Store
 	// delays holds how long after its creation the leader and the follower apply an entry.
 	delays [2]atomic.Int64
+	// callsFail makes the follower's calls to the leader fail. leaderElsewhere is the result of the
+	// follower's probe of the other servers.
+	callsFail, leaderElsewhere atomic.Bool
 }
 
 func withLagPair(t *testing.T, test func(*testing.T, *lagPair)) {
@@ -41,7 +44,13 @@ func withLagPair(t *testing.T, test func(*testing.T, *lagPair)) {
 			}
 			t.Cleanup(func() { _ = node.Stop() })
 			s := New(Config{ID: id, Machine: machine, Node: node, Hold: testHold, Now: time.Now,
-				Leader: answering(func(ctx context.Context) (uint64, error) { return p.leader.Node.ReadIndex(ctx, false) })})
+				LeaderElsewhere: func(context.Context) bool { return p.leaderElsewhere.Load() },
+				Leader: answering(func(ctx context.Context) (uint64, error) {
+					if p.callsFail.Load() {
+						return 0, errors.New("no connection")
+					}
+					return p.leader.Node.ReadIndex(ctx, false)
+				})})
 			s.CaughtUp()
 			go func() { _ = s.WatchLag(t.Context(), func() int { return 1 }) }()
 			return s
@@ -121,6 +130,37 @@ func TestFollowerWithoutALeaderIsNotBehind(t *testing.T) {
 				t.Fatalf("step %d: %v", i, p.follower.Behind())
 			}
 		}
+	})
+}
+
+func TestCutOffFollowerIsDetachedUntilItHasCaughtUp(t *testing.T) {
+	withLagPair(t, func(t *testing.T, p *lagPair) {
+		after := func(d time.Duration, when string, cutOff, detached bool) {
+			t.Helper()
+			time.Sleep(d) // in virtual time
+			if p.follower.CutOff() != cutOff || p.follower.Detached() != detached || p.leader.CutOff() || p.leader.Detached() {
+				t.Fatalf("%s: cut off: %v, detached: %v", when, p.follower.CutOff(), p.follower.Detached())
+			}
+		}
+		p.leaderElsewhere.Store(true)
+		p.delays[1].Store(int64(10 * time.Second))
+		set(t, p.leader, "key", "late")
+		after(8*time.Second, "while it merely lags", false, false)
+		after(5*time.Second, "after the lag", false, false)
+
+		p.leaderElsewhere.Store(false)
+		p.callsFail.Store(true)
+		after(2*time.Second, "after a short failure", false, false)
+		after(10*time.Second, "while no server has a leader", true, false)
+		p.leaderElsewhere.Store(true)
+		after(time.Second, "while another server has a leader", true, true)
+		p.leaderElsewhere.Store(false)
+		after(5*time.Second, "during an election", true, true)
+
+		set(t, p.leader, "key", "new")
+		p.callsFail.Store(false)
+		after(5*time.Second, "while it catches up", false, true)
+		after(6*time.Second, "after it has caught up", false, false)
 	})
 }
 

@@ -41,6 +41,9 @@ type Config struct {
 	Node           *consensus.Node
 	// Leader is the client for calls to the leader while this server is a follower.
 	Leader Leader
+	// LeaderElsewhere probes the other servers, and reports whether one of them has a leader. If it
+	// is nil, [Store.Detached] is always false.
+	LeaderElsewhere func(context.Context) bool
 	// Elsewhere sends a point-in-time read to the other servers if the local history is too short.
 	// It may be nil.
 	Elsewhere func(context.Context, mvcc.ReadOptions, any) (any, mvcc.Meta, error)

@@ -23,10 +23,10 @@ import (
 // Other stale reads stay local, so that their results never go back in time. Another server still
 // checks their token.
 //
-// A server whose disk has failed makes the same detour; see [detour.stranded]. It also sends its
-// writes to another server, and it makes the detour for reads in every consistency mode. Reads that
-// [detour.covers] rejects stay local in every mode, so that a stale read of a key never returns an
-// older value than a default read before it.
+// A server that is cut off from a working leader, or whose disk has failed, makes the same detour;
+// see [detour.stranded]. It also sends its writes to another server, and it makes the detour for
+// reads in every consistency mode. Reads that [detour.covers] rejects stay local in every mode, so
+// that a stale read of a key never returns an older value than a default read before it.
 type detour struct {
 	*replica.Store
 	others *forward.Store
@@ -42,11 +42,12 @@ type readResult struct {
 	err   error
 }
 
-// stranded reports whether this server's disk fails or hangs while another server is alive. Such a
-// server cannot store new log entries, so its state falls behind. It may not even learn of a new
-// leader, because Raft follows a leader only after it has stored that leader's term.
+// stranded reports whether this server cannot follow the leader while another server is alive.
+// Either its link to the leader is broken, or its disk fails or hangs. A server with such a disk
+// cannot store new log entries, so its state falls behind. It may not even learn of a new leader,
+// because Raft follows a leader only after it has stored that leader's term.
 func (d *detour) stranded() bool {
-	return d.Node.Fault() != nil && len(d.others.Servers.List()) > 0
+	return (d.Detached() || d.Node.Fault() != nil) && len(d.others.Servers.List()) > 0
 }
 
 // outdated reports whether another server probably has a more recent state than this server.
@@ -105,7 +106,7 @@ func (d *detour) needsLeader(o mvcc.ReadOptions) bool {
 // covers reports whether q may take the detour.
 //
 // Discovery queries always may. The queries for one node's instances and checks may only while the
-// disk has failed. The anti-entropy sync and alias checks use those queries. Without the detour,
+// server is stranded. The anti-entropy sync and alias checks use those queries. Without the detour,
 // this server's check results would wait behind a sync that finds no leader, and an alias check
 // would miss the failure of its target.
 func (d *detour) covers(q any) bool {
