@@ -174,6 +174,9 @@ type ServerStats struct {
 	Trouble string `json:",omitempty"`
 	// Now is the server's wall clock in Unix milliseconds. Earlier releases report zero.
 	Now int64 `json:",omitempty"`
+	// CutOff is true if the server's calls to the leader have been failing for some seconds, or if
+	// its gossip lists the leader as failed. Releases up to 0.16 never set it.
+	CutOff bool `json:",omitempty"`
 }
 
 // demoteFresh demotes the voters that have lost their Raft state. Autopilot promotes them again

@@ -47,6 +47,8 @@ type ServerStats struct {
 	Recovery *recovery.Account `json:",omitempty"`
 	// Departing is true once the server has been asked to leave. Releases up to 0.8 do not send it.
 	Departing bool `json:",omitempty"`
+	// Links is the result for [Inspector.Links]. It is sent only if another server asks for it.
+	Links map[string]bool `json:",omitempty"`
 }
 
 // Inspector reports this server's status, and fetches the status and the cluster ID of other
@@ -59,6 +61,10 @@ type Inspector struct {
 	// stuck or has diverged. Both may be nil.
 	Machine *state.Machine
 	Trouble func() error
+	// CutOff reports whether this server's calls to the leader fail, and Reachable is
+	// [rpc.Client.Reachable]. Both may be nil.
+	CutOff    func() bool
+	Reachable func(id string) bool
 	// Now is this server's wall clock. It may be nil.
 	Now func() time.Time
 	// Call sends an RPC to the server with the ID. It is for the methods of package method, not for
@@ -92,11 +98,15 @@ func (i *Inspector) MemoryLimits() (own, lowest memory.Limit) {
 }
 
 // Answer serves a status RPC with this server's [ServerStats]. The body is empty, or is
-// dataRequest, or is the Raft index at which the caller wants the state hash.
+// dataRequest, or begins with linksRequest, or is the Raft index at which the caller wants the
+// state hash.
 func (i *Inspector) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	stats := i.own()
 	if string(body) == dataRequest && r.Forwarded && i.Machine != nil {
 		stats.Data = i.summarize()
+	}
+	if live, ok := parseLinksRequest(body); ok && r.Forwarded && i.Reachable != nil {
+		stats.Links = i.testLinks(ctx, stats.Voters, live)
 	}
 	if len(body) == 8 {
 		stats.Hash = i.ownHash(ctx, binary.BigEndian.Uint64(body))
@@ -161,7 +171,7 @@ func (i *Inspector) fetch(ctx context.Context, id string, request []byte) (Serve
 	return out, nil
 }
 
-// own returns this server's status, without Hash and Data.
+// own returns this server's status, without Hash, Data and Links.
 func (i *Inspector) own() ServerStats {
 	stats := i.Node.Stats()
 	out := ServerStats{
@@ -197,5 +207,6 @@ func (i *Inspector) own() ServerStats {
 	if id, ok := i.Node.Leader(); ok {
 		out.Leader = id
 	}
+	out.CutOff = i.CutOff != nil && (i.CutOff() || i.hasFailed(out.Leader))
 	return out
 }

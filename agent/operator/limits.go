@@ -17,6 +17,12 @@ const (
 	handOverLimit = 2 * time.Second
 	// diskInterval is how often this server checks whether its disk is full.
 	diskInterval = 500 * time.Millisecond
+	// linkInterval is how often the leader checks whether the voters can reach it. The leader
+	// transfers its leadership once linkRounds consecutive checks have failed. It then waits for
+	// linkPause before it checks again, because each attempt briefly blocks writes.
+	linkInterval = time.Second
+	linkRounds   = 3
+	linkPause    = time.Minute
 	// statsLimit is the timeout for requesting the statistics of a server.
 	statsLimit = time.Second
 	// repairInterval is how often this server checks whether its state has diverged. adoptLimit is

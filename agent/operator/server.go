@@ -32,8 +32,8 @@ type Members interface {
 	ServerAddress(id string) string
 }
 
-// Server executes operator requests on a server. It also monitors the server's disk and repairs its
-// state.
+// Server executes operator requests on a server. It also monitors the server's disk and links, and
+// repairs its state.
 type Server struct {
 	Replica *replica.Store
 	// Servers sends requests to the other servers.
@@ -42,6 +42,9 @@ type Server struct {
 	Autopilot *leader.Autopilot
 	// Stats returns the statistics of any server, including this one.
 	Stats func(ctx context.Context, id string) (leader.ServerStats, error)
+	// Links asks another server to test its links to the voters. The result says for each voter's
+	// ID whether the link works. A link whose test was inconclusive has no entry.
+	Links func(ctx context.Context, id string) (map[string]bool, error)
 	// SaveDiverged saves a diverged state to a file by calling write, and returns the file's path.
 	// It overwrites the previous such file. It may be nil.
 	SaveDiverged func(write func(io.Writer) error) (path string, err error)
