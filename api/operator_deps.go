@@ -120,7 +120,10 @@ type AutopilotHealth struct {
 	Healthy bool
 	// FailureTolerance is how many healthy voters can fail without loss of quorum.
 	FailureTolerance int
-	Servers          []ServerHealth
+	// Stalled is true if the leader cannot commit its log entries, so that writes fail. A leader of
+	// release 0.16 never sets it.
+	Stalled bool `json:",omitempty"`
+	Servers []ServerHealth
 }
 
 // ServerHealth is the health of one server, as the leader sees it.

@@ -38,6 +38,9 @@ type Report struct {
 	FailureTolerance int
 	Leader           string // the leader's node ID
 	Servers          []ServerHealth
+	// Stalled is true if the leader has committed nothing since the previous round, although
+	// entries were waiting then.
+	Stalled bool
 }
 
 // Autopilot holds the state of the leader task that monitors the servers, promotes stable
@@ -160,7 +163,7 @@ func (d *Deps) buildReport(ctx context.Context, servers []RaftServer, stats map[
 	config, self := d.Config(), d.Self().ID
 	mine := stats[self]
 	members := d.serverMembers()
-	report := &Report{Healthy: true, Leader: self}
+	report := &Report{Healthy: true, Leader: self, Stalled: d.progress[self].stalledAt(mine.Commit)}
 	stuck := d.findStuck(stats)
 	voters, healthy := 0, 0
 	for _, s := range servers {

@@ -12,6 +12,11 @@ type progress struct {
 	trouble               string
 }
 
+// stalledAt reports whether entries were waiting to be committed in the round of p, and none of
+// them has been committed since. p must be the leader's progress, and commit its current commit
+// index.
+func (p progress) stalledAt(commit uint64) bool { return commit == p.committed && commit < p.offered }
+
 // findStuck returns, by server ID, the reason why each server is stuck or has diverged, or "" if it
 // is not. It logs a server that becomes stuck. A server is stuck if entries were waiting in the
 // previous round, and it has acknowledged or applied none since. The length of a server's log would

@@ -24,3 +24,25 @@ func TestServerThatAcknowledgesNothingIsStuck(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestLeaderThatCommitsNothingIsStalled(t *testing.T) {
+	d := &Deps{Autopilot: new(Autopilot), Logger: slog.New(slog.DiscardHandler), Self: func() catalog.Node { return catalog.Node{ID: "leader"} }}
+	for _, round := range []struct {
+		name         string
+		commit, last uint64
+		stalled      bool
+	}{
+		{"the first round", 4, 5, false},
+		{"caught up", 5, 5, false},
+		{"idle", 5, 5, false},
+		{"entries have just arrived", 5, 9, false},
+		{"slow progress", 6, 9, false},
+		{"no progress", 6, 9, true},
+		{"repaired", 9, 9, false},
+	} {
+		if got := d.progress["leader"].stalledAt(round.commit); got != round.stalled {
+			t.Errorf("%s: stalled is %v", round.name, got)
+		}
+		d.findStuck(map[string]ServerStats{"leader": {Commit: round.commit, LastIndex: round.last}})
+	}
+}

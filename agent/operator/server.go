@@ -191,7 +191,7 @@ func (s *Server) autopilotState() api.AutopilotState {
 		}}}
 	}
 	out := api.AutopilotState{AutopilotHealth: api.AutopilotHealth{
-		Healthy: report.Healthy, FailureTolerance: report.FailureTolerance, Servers: []api.ServerHealth{},
+		Healthy: report.Healthy, FailureTolerance: report.FailureTolerance, Stalled: report.Stalled, Servers: []api.ServerHealth{},
 	}, OptimisticFailureTolerance: report.FailureTolerance}
 	view := s.Replica.Machine.View()
 	for _, h := range report.Servers {

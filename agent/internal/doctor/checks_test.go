@@ -61,6 +61,19 @@ func TestServers(t *testing.T) {
 	}
 }
 
+func TestLeaderThatCommitsNothingIsAnError(t *testing.T) {
+	for stalled, want := range map[bool]string{false: "warning quorum", true: "error quorum"} {
+		r := raftState{examiner: "a", stalled: stalled, servers: []server{{id: "a"}, {id: "b", unhealthy: "behind"}, {id: "c", unhealthy: "behind"}}}
+		for i := range r.servers {
+			s := &r.servers[i]
+			s.name, s.peer, s.voter, s.stats.Leader = s.id, true, true, "a"
+		}
+		f := new(findings)
+		f.checkServers(r)
+		expect(t, want, f, want, "warning server b", "warning server c")
+	}
+}
+
 func TestLeaderBeyondABrokenLink(t *testing.T) {
 	r := raftState{examiner: "a", servers: []server{{id: "a"}, {id: "b", err: errors.New("timed out")}, {id: "c"}}}
 	for i := range r.servers {

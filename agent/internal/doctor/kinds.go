@@ -98,6 +98,7 @@ var (
 var (
 	kindNoLeader        = declare(kind{code: "no-leader", severity: failure, check: checkQuorum})
 	kindNoServer        = declare(kind{code: "no-server", severity: failure, check: checkQuorum, unsynced: true, title: "Agents cannot use any server."})
+	kindWritesStalled   = declare(kind{code: "writes-stalled", severity: failure, check: checkQuorum})
 	kindFewServers      = declare(kind{code: "few-servers", severity: warning, check: checkQuorum, deliberate: true})
 	kindQuorumAtRisk    = declare(kind{code: "quorum-at-risk", severity: warning, check: checkQuorum, explainedBy: serverFaults})
 	kindServerSilent    = declare(kind{code: "server-silent", severity: failure, check: checkServer, explainedBy: []*kind{kindServerLink}})

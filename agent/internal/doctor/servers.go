@@ -51,6 +51,8 @@ type raftState struct {
 	dev      bool
 	// autopilotErr is set if a leader is known but did not return its health report.
 	autopilotErr error
+	// stalled is set if the leader reports that it cannot commit its log entries.
+	stalled bool
 }
 
 // inspectServers asks each server for its status, which works without a leader. If there is a
@@ -89,6 +91,7 @@ func (d *Doctor) inspectServers(ctx context.Context, o mvcc.ReadOptions, recover
 		health, r.autopilotErr = d.Autopilot(mvcc.WithToken(ctx, o.Token), o)
 	}
 	calls.Wait()
+	r.stalled = health.Stalled
 	for _, h := range health.Servers {
 		if i := slices.IndexFunc(r.servers, func(s server) bool { return s.id == h.ID }); i >= 0 && !h.Healthy {
 			r.servers[i].unhealthy = h.Reason
@@ -161,6 +164,10 @@ func (f *findings) checkServers(r raftState) {
 			Summary: fmt.Sprintf("Server %s finds no leader, so writes fail: %s.", r.examiner, count),
 			Fix: "If the cluster was recovered on another server, start none of these, and reset this one. Otherwise repair these servers as their findings describe, and start any that stopped or left. " +
 				"Only if they are lost for good, recover the cluster: see " + recoveryProcedure + ".", Command: "muster operator raft recover -h"})
+	case r.stalled:
+		f.add(api.Finding{Kind: kindWritesStalled.code,
+			Summary: fmt.Sprintf("Writes fail, because too few servers acknowledge the leader's log entries: %s.", count),
+			Fix:     "Check the disks of the servers, and whether large packets from the leader reach the other servers.", Command: "muster operator autopilot state"})
 	case len(healthy) <= quorum && len(faulty) > 0:
 		f.relate(api.Finding{Kind: kindQuorumAtRisk.code,
 			Summary: fmt.Sprintf("The cluster tolerates no further server failure: %s.", count),
