@@ -59,6 +59,21 @@ func examine(ctx context.Context, agent *client.Client) (wait func() examination
 	}
 }
 
+// connectionFault returns the finding that the agent itself cannot connect to the servers, or nil.
+func (e examination) connectionFault() *client.Finding {
+	d := e.Diagnosis
+	if d == nil {
+		return nil
+	}
+	for _, f := range d.Findings {
+		// An agent that cannot validate the token names no examiner, and reports only its own links.
+		if (f.Kind == "no-server" && f.Node == d.Examiner) || (f.Kind == "server-link" && d.Examiner == "") {
+			return &f
+		}
+	}
+	return nil
+}
+
 // addTo adds the fields of the examination to overview, which must be a JSON object, and returns
 // the combined object.
 func (e examination) addTo(overview []byte) []byte {

@@ -47,7 +47,7 @@ services that the token may read.
 
 Exits with 2 in any of these cases:
 
-  - There is no leader.
+  - There is no leader, or the leader cannot commit writes.
   - An agent or an instance has failed.
   - A registered service has no available instance.
   - The servers have lost data.
@@ -92,6 +92,11 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	switch {
 	case errors.As(err, &status) && status.Code == http.StatusNotFound:
 		return errors.New(`"muster status" requires an agent of Muster 0.7 or later; use another agent, or run "muster doctor"`)
+	case status.Code >= http.StatusInternalServerError && examined().connectionFault() != nil:
+		// An agent that reaches no server reports that there is no leader, even if the cluster is
+		// healthy. The usual advice for that error would suggest a recovery.
+		fault := examined().connectionFault()
+		return cli.WithAdvice(fmt.Errorf("cannot read the status: %s", fault.Summary), fault.Fix+"\nRun \"muster doctor\" for the cause.\n")
 	case err != nil:
 		return fmt.Errorf("cannot read the status: %w; run \"muster doctor\" for the cause", err)
 	}

@@ -100,6 +100,29 @@ func TestStatusOfAnOldAgent(t *testing.T) {
 	runLine("", "status", "-http-addr="+stub.Address()).Check(t, clitest.Want{Code: 1, Err: "requires an agent of Muster 0.7"})
 }
 
+func TestStatusSuggestsNoRecoveryBehindAFirewall(t *testing.T) {
+	for name, c := range map[string]struct {
+		examiner, kind, node string
+		firewall             bool
+	}{
+		"this agent reaches no server":    {"host", "no-server", "host", true},
+		"and cannot validate the token":   {"", "server-link", "", true},
+		"another agent reaches no server": {"server", "no-server", "other", false},
+		"another agent's link is broken":  {"server", "server-link", "other", false},
+		"the quorum is lost":              {"server", "no-leader", "", false},
+	} {
+		stub := clitest.NewAgent(t, map[string]clitest.Response{
+			"GET /v1/health/overview": {Status: http.StatusInternalServerError, Body: cli.NoLeader},
+			recentRequest: {Body: fmt.Sprintf(`{"Examiner": %q, "Findings": [{"Kind": %q, "Node": %q, "Summary": "Port closed: %s."}]}`,
+				c.examiner, c.kind, c.node, cli.NoLeader)},
+		})
+		r := runLine("", "status", "-http-addr="+stub.Address())
+		if r.Code != 1 || strings.Contains(r.Err, "Port closed") != c.firewall || strings.Contains(r.Err, "raft recover") == c.firewall {
+			t.Errorf("%s: got %d %q", name, r.Code, r.Err)
+		}
+	}
+}
+
 func TestStatusOfAnIncident(t *testing.T) {
 	parallel.Long(t)
 	c := agenttest.StartCluster(t, 1, 1, agenttest.Token(management), agenttest.HCL(fmt.Sprintf(
