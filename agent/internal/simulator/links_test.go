@@ -113,7 +113,11 @@ func (h *history) checkTunnel() {
 		}
 	}
 	for i := range events {
-		h.awaitRequest(pick(d.rand, d.agents()...), fmt.Sprint("PUT /v1/event/fire/e", i), strings.Repeat("x", d.rand.IntN(100)))
+		payload := make([]byte, 100+d.rand.IntN(200))
+		for j := range payload {
+			payload[j] = byte(d.rand.Uint32()) // random, so that compression cannot shrink the packets
+		}
+		h.awaitRequest(pick(d.rand, d.agents()...), fmt.Sprint("PUT /v1/event/fire/e", i), string(payload))
 	}
 	for _, s := range d.agents() {
 		h.await(s.name+" has all events", catchUpTime, func() error {
