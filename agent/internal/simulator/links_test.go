@@ -128,6 +128,7 @@ func (h *history) checkTunnel() {
 			return fmt.Errorf("it has %d of %d", len(got), events)
 		})
 	}
+	sleep(h.ctx, catchUpTime) // the events were also sent directly, so gossip is still repeating them
 	if dropped := h.network.Traffic().Oversized; dropped > 0 {
 		h.fail("the tunnel has dropped %d packets of more than %d bytes", dropped, tunnelPayload)
 	}
