@@ -28,6 +28,7 @@ const (
 	ruleCritical           = "a critical instance is available only while the service fails open"
 	ruleWorseGainsNothing  = "an instance whose health gets worse gains no traffic, unless that starts or ends failing open"
 	ruleKeepsFailingOpen   = "without standbys, a further failure never ends failing open"
+	ruleStandbyIsFound     = "below the threshold, no caller gets an empty list while a standby works"
 	ruleDrained            = "an instance that is drained or in maintenance mode is never available"
 	ruleDrainIsAbsence     = "a drain or maintenance mode acts like a deregistration"
 	ruleLacksPort          = "an instance without the named port is never available to callers of that port"
@@ -128,6 +129,20 @@ func (s *mixedService) hasHealthyStandby() bool {
 		}
 	}
 	return false
+}
+
+// isBelowThreshold reports whether too few of all instances, including the standbys, are healthy.
+func (s *mixedService) isBelowThreshold() bool {
+	counted, healthy := 0, 0
+	for i, status := range s.statuses {
+		if rule := s.policy.Match(&s.instances[i]); s.states[i] != "" || (rule >= 0 && s.policy.Weights[rule].Drains()) {
+			continue
+		}
+		if counted++; status != Critical {
+			healthy++
+		}
+	}
+	return healthy*100 < counted*s.policy.MinHealthyPercent
 }
 
 // hasWorkingActives reports whether each percentage rule has a passing instance that is available.
@@ -237,5 +252,9 @@ func (s *mixedService) judge(r *rand.Rand, require func(holds bool, rule string)
 		}
 	}
 	require(math.Abs(sum-1) < 1e-9 || (sum == 0 && !hasActive), ruleWhole)
+	anyPort.OnlyPassing = true
+	isAvailable := func(x Share) bool { return x.Available() }
+	passing := slices.Collect(maps.Values(sharesByID(entries, anyPort)))
+	require(!s.isBelowThreshold() || !s.hasHealthyStandby() || slices.ContainsFunc(passing, isAvailable), ruleStandbyIsFound)
 	require(working > 0 || !hasWorking, ruleWorkingInstance)
 }
