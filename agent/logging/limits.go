@@ -8,6 +8,14 @@ const (
 	// maxWait is how far a destination may be behind before callers stop waiting for it. It is far
 	// below the election timeout, because Raft logs during an election.
 	maxWait = 50 * time.Millisecond
+	// lineAllowance is how long a destination may take for each line, on average, and still be waited
+	// for. A file or a pipe takes a tenth of that time. A pause in the log makes up for 1/pauseShare of
+	// its length in slower writes, so callers spend about that share of their time on a slow destination.
+	lineAllowance = 200 * time.Microsecond
+	pauseShare    = 20
+	// lastLines is how many of the newest lines are never dropped, so that a log shows how its agent
+	// stopped.
+	lastLines = 10
 	// stalledAfter is how far a destination must be behind to be reported as stalled.
 	stalledAfter = 5 * time.Second
 	// maxQueuedBytes limits the memory for the lines that one destination has not accepted yet. It
@@ -15,7 +23,8 @@ const (
 	// line counts as its length plus lineOverhead.
 	maxQueuedBytes = 16 << 20
 	lineOverhead   = 24
-	// drainLimit is how long closing a log waits for its queued lines to be written.
+	// drainLimit is how long closing a log waits for its queued lines to be written. It then waits
+	// as long again for only the last lines, and the count of the others.
 	drainLimit = time.Second
 	// readerRetry is the pause between attempts to find a reader of a named pipe.
 	readerRetry = 100 * time.Millisecond

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,10 +18,10 @@ const PhraseLinesDropped = "Lines were dropped: the client does not keep up"
 // stop the agent. Its methods are safe for concurrent use.
 //
 // While the destination keeps up, each caller waits until its line is written. A burst therefore
-// cannot overflow the queue, and a crash loses no line that was logged before it. Once the oldest
-// unwritten line is older than maxWait, callers no longer wait. Their lines are queued up to
-// maxQueuedBytes, and further lines are dropped. When the destination has caught up, the queue
-// writes a line with the number of dropped lines.
+// cannot overflow the queue, and a crash loses no line that was logged before it. Callers no longer wait
+// once the destination has cost them maxWait, whether in one stalled write or in many slow ones. Their
+// lines are queued up to maxQueuedBytes. Beyond that, all but the newest lines are dropped, and a line
+// with their number takes their place.
 type Queue struct {
 	name    string
 	write   func(line)
@@ -32,6 +34,13 @@ type Queue struct {
 	writing, next *batch
 	bytes         int // the memory that both batches use
 	closed        bool
+	// overrun is by how much the recent writes have exceeded lineAllowance in total, up to maxWait.
+	// idleSince is when the queue last became empty.
+	overrun   time.Duration
+	idleSince time.Time
+
+	// hurried is set once Close has given up waiting for all lines.
+	hurried atomic.Bool
 }
 
 type line struct {
@@ -43,7 +52,7 @@ type line struct {
 type batch struct {
 	lines   []line
 	bytes   int
-	dropped int       // the number of lines that did not fit into the queue
+	dropped int       // the number of lines, just before the last lastLines, that did not fit
 	began   time.Time // when the first line arrived
 	isLast  bool      // the destination is closed after this batch
 	written chan struct{}
@@ -73,24 +82,30 @@ func (q *Queue) WriteLevel(level slog.Level, b []byte) (int, error) {
 	return len(b), nil
 }
 
-// put queues a line, or counts it as dropped. It returns a channel that is closed when the line's
-// batch is written, and how long the caller should wait for that.
+// put queues a line, and drops an older one if the queue is full. It returns a channel that is closed
+// when the line's batch is written, and how long the caller should wait for that.
 func (q *Queue) put(l line) (written <-chan struct{}, wait time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
 		return nil, 0
 	}
-	b := q.openBatch()
-	if size := len(l.text) + lineOverhead; q.bytes+size <= maxQueuedBytes {
-		b.lines = append(b.lines, l)
-		b.bytes, q.bytes = b.bytes+size, q.bytes+size
-	} else {
+	if q.writing == nil {
+		q.overrun = max(q.overrun-time.Since(q.idleSince)/pauseShare, 0)
+	}
+	b, size := q.openBatch(), l.size()
+	if oldest := len(b.lines) - lastLines; oldest >= 0 && q.bytes+size > maxQueuedBytes {
+		size -= b.lines[oldest].size()
+		b.lines = slices.Delete(b.lines, oldest, oldest+1)
 		b.dropped++
 	}
+	b.lines = append(b.lines, l)
+	b.bytes, q.bytes = b.bytes+size, q.bytes+size
 	q.startWriting()
-	return b.written, maxWait - time.Since(q.writing.began)
+	return b.written, maxWait - q.overrun - time.Since(q.writing.began)
 }
+
+func (l line) size() int { return len(l.text) + lineOverhead }
 
 // openBatch returns the batch that new lines join. The caller must hold q.mu, and must call
 // startWriting when it has filled the batch.
@@ -112,17 +127,15 @@ func (q *Queue) startWriting() {
 // writeFrom writes b and all later batches.
 func (q *Queue) writeFrom(b *batch) {
 	for b != nil {
-		for _, l := range b.lines {
-			q.write(l)
-		}
-		if b.dropped > 0 {
-			q.write(q.dropped(b.dropped))
-		}
+		began := time.Now()
+		q.writeBatch(b)
+		excess := time.Since(began) - time.Duration(len(b.lines))*lineAllowance
 		if b.isLast {
 			q.end()
 		}
 		q.mu.Lock()
 		q.bytes -= b.bytes
+		q.overrun, q.idleSince = min(max(q.overrun+excess, 0), maxWait), time.Now()
 		close(b.written)
 		q.writing, q.next = q.next, nil
 		b = q.writing
@@ -130,8 +143,23 @@ func (q *Queue) writeFrom(b *batch) {
 	}
 }
 
-// Close waits until the queued lines are written, but not longer than drainLimit. It may be called
-// more than once.
+// writeBatch writes the lines of b. If the queue is hurried, it drops all but the last ones.
+func (q *Queue) writeBatch(b *batch) {
+	last := max(len(b.lines)-lastLines, 0)
+	written := 0
+	for ; written < last && !q.hurried.Load(); written++ {
+		q.write(b.lines[written])
+	}
+	if dropped := b.dropped + last - written; dropped > 0 {
+		q.write(q.dropped(dropped))
+	}
+	for _, l := range b.lines[last:] {
+		q.write(l)
+	}
+}
+
+// Close waits until the queued lines are written. If that takes longer than drainLimit, the destination
+// gets only the last lines and the number of the others. Close may be called more than once.
 func (q *Queue) Close() error {
 	q.mu.Lock()
 	if !q.closed {
@@ -142,6 +170,8 @@ func (q *Queue) Close() error {
 	last := cmp.Or(q.next, q.writing)
 	q.mu.Unlock()
 	if last != nil {
+		awaitClose(last.written, drainLimit)
+		q.hurried.Store(true)
 		awaitClose(last.written, drainLimit)
 	}
 	return nil

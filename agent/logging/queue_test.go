@@ -74,7 +74,7 @@ func TestLongStallDropsAndCountsLines(t *testing.T) {
 			}
 			close(resume)
 			synctest.Wait()
-			if len(out.lines) != fitting+1 || !strings.HasSuffix(out.lines[fitting], PhraseLinesDropped+": lines=7\n") {
+			if len(out.lines) != fitting+1 || !strings.HasSuffix(out.lines[fitting-lastLines], PhraseLinesDropped+": lines=7\n") {
 				t.Fatalf("got %.80q", out.lines)
 			}
 		}
@@ -98,7 +98,7 @@ func TestBurstLosesNoLine(t *testing.T) {
 				for i := range count {
 					fmt.Fprintf(q, "%0120d\n", i)
 				}
-				time.Sleep(time.Second)
+				time.Sleep(count * time.Millisecond)
 				q.Close()
 				if len(out.lines) != count || !slices.IsSorted(out.lines) {
 					t.Errorf("got %d lines; in order: %t", len(out.lines), slices.IsSorted(out.lines))
@@ -120,6 +120,7 @@ func TestLineIsWrittenBeforeTheCallReturns(t *testing.T) {
 		synctest.Wait()
 		delay = maxWait / 2
 		for want := 2; want < 10; want++ {
+			time.Sleep(pauseShare * maxWait)
 			io.WriteString(q, "later\n")
 			if len(out.lines) != want {
 				t.Fatalf("%d lines are written, want %d", len(out.lines), want)
@@ -136,7 +137,7 @@ func TestCloseWaitsBrieflyForAStalledLog(t *testing.T) {
 		io.WriteString(q, "early\n")
 		began := time.Now()
 		q.Close()
-		if took := time.Since(began); took != drainLimit {
+		if took := time.Since(began); took != 2*drainLimit {
 			t.Errorf("closing took %v", took)
 		}
 		io.WriteString(q, "too late\n")
@@ -146,6 +147,50 @@ func TestCloseWaitsBrieflyForAStalledLog(t *testing.T) {
 			t.Errorf("got %q", out.lines)
 		}
 	})
+}
+
+// Each line takes less than maxWait, so only the sum of the waits is noticeable.
+func TestSlowLogDelaysCallersBriefly(t *testing.T) {
+	for _, perLine := range []time.Duration{lineAllowance, time.Millisecond, 15 * time.Millisecond, maxWait - 1} {
+		synctest.Test(t, func(t *testing.T) {
+			const count = 2000
+			out := &reader{before: func(int) { time.Sleep(perLine) }}
+			q, began := NewQueue("", out, false), time.Now()
+			for range count {
+				io.WriteString(q, "line\n")
+			}
+			if took := time.Since(began); (perLine == lineAllowance && took != count*perLine) || (perLine > lineAllowance && took > 2*maxWait) {
+				t.Errorf("at %v per line, logging took %v", perLine, took)
+			}
+			time.Sleep(count * perLine)
+		})
+	}
+}
+
+func TestClosedLogEndsWithItsLastLinesAndCountsTheRest(t *testing.T) {
+	for name, padding := range map[string]int{"a backlog": 0, "a full queue": maxQueuedBytes / 1000} {
+		synctest.Test(t, func(t *testing.T) {
+			const count = 2500
+			out := &reader{before: func(int) { time.Sleep(5 * time.Millisecond) }}
+			q := NewQueue("", out, false)
+			for range count - 1 {
+				io.WriteString(q, strings.Repeat(" ", padding)+"burst\n")
+			}
+			io.WriteString(q, "stopped\n")
+			q.Close()
+			accounted := 0
+			for _, l := range out.lines {
+				n := 1
+				if _, number, isCount := strings.Cut(l, PhraseLinesDropped+": lines="); isCount {
+					fmt.Sscan(number, &n)
+				}
+				accounted += n
+			}
+			if last := out.lines[len(out.lines)-1]; accounted != count || last != "stopped\n" || len(out.lines) >= count {
+				t.Errorf("%s: %d lines account for %d of %d, and the last is %.40q", name, len(out.lines), accounted, count, last)
+			}
+		})
+	}
 }
 
 func TestQueuedFileIsClosedAfterItsLines(t *testing.T) {

@@ -73,8 +73,8 @@ func TestASyslogThatHangsHoldsNobodyUp(t *testing.T) {
 		f := &fakeSyslog{hold: make(chan struct{})}
 		s := newSyslog(f)
 		logger := New(Tee(io.Discard, s), slog.LevelInfo, false)
-		line := strings.Repeat("x", maxQueuedBytes/4)
-		for range 5 { // three of these lines fit into the queue
+		line := strings.Repeat("x", maxQueuedBytes/16)
+		for range 17 { // 15 of these lines fit into the queue
 			logger.Info(line)
 		}
 		time.Sleep(stalledAfter)
@@ -84,7 +84,7 @@ func TestASyslogThatHangsHoldsNobodyUp(t *testing.T) {
 		close(f.hold)
 		synctest.Wait()
 		logger.Info("again")
-		if len(f.lines) != 5 || f.lines[3] != "WARN "+PhraseLinesDropped+": lines=2" || !strings.HasSuffix(f.lines[4], "agent: again") {
+		if len(f.lines) != 17 || f.lines[15-lastLines] != "WARN "+PhraseLinesDropped+": lines=2" || !strings.HasSuffix(f.lines[16], "agent: again") {
 			t.Errorf("got %.80q", f.lines)
 		}
 	})
