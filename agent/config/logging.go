@@ -64,10 +64,10 @@ func (r *resolver) logFiles() {
 		path = filepath.Join(path, logFileName)
 	}
 	c.LogFile = path
-	if info, err := os.Stat(filepath.Dir(path)); err != nil || !info.IsDir() {
+	if kind := kindOf(filepath.Dir(path)); kind == noFile || kind == otherFile {
 		r.fail("log_file", " requires the directory %s, which does not exist", filepath.Dir(path))
 	}
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
+	if kindOf(path) == directoryFile {
 		r.fail("log_file", ": %s is a directory: add a trailing slash to create the log file in it", path)
 	}
 }
@@ -87,10 +87,10 @@ func (r *resolver) auditFile() {
 		path = absolute
 	}
 	c.AuditFile = path
-	if info, err := os.Stat(filepath.Dir(path)); err != nil || !info.IsDir() {
+	if kind := kindOf(filepath.Dir(path)); kind == noFile || kind == otherFile {
 		r.fail("audit_file", " requires the directory %s, which does not exist", filepath.Dir(path))
 	}
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
+	if kindOf(path) == directoryFile {
 		r.fail("audit_file", ": %s is a directory; name a file in it", path)
 	}
 	if path == c.LogFile {

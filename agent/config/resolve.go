@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/files"
 	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -307,9 +308,26 @@ func (r *resolver) dataDir() {
 		dir = absolute
 	}
 	r.out.DataDir = dir
-	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
+	if kindOf(dir) == otherFile {
 		r.fail("data_dir", ": %s is not a directory", dir)
 	}
+}
+
+// These are the results of [kindOf].
+const noFile, directoryFile, otherFile = "none", "directory", "other"
+
+// kindOf says what is at a path that the agent writes to, or returns "" if its file system hangs. The
+// answer serves only for an early and clear error, so a reload must not wait for it.
+func kindOf(path string) string {
+	return files.Inspect(path, func() string {
+		switch info, err := os.Stat(path); {
+		case err != nil:
+			return noFile
+		case info.IsDir():
+			return directoryFile
+		}
+		return otherFile
+	})
 }
 
 // rejectTilde rejects a data directory that begins with "~". A shell expands "~" but the agent does

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/singleflight"
+
+	"github.com/muster-sd/muster/agent/files"
 )
 
 // Exit codes of a shell that could not run a command.
@@ -26,6 +28,11 @@ const (
 // finds no reason. It exists because the operating system's errors are misleading: if the
 // interpreter of a script is missing, they say that the script does not exist.
 func ProgramFault(program string) string {
+	return files.Inspect(program, func() string { return searchFault(program) })
+}
+
+// searchFault is like [ProgramFault], but waits while a file system hangs.
+func searchFault(program string) string {
 	path, err := exec.LookPath(program)
 	var missing *exec.Error
 	switch {
@@ -39,7 +46,7 @@ func ProgramFault(program string) string {
 	return ""
 }
 
-// programFault is like [ProgramFault], but takes the path of the program instead of searching PATH.
+// programFault is like [searchFault], but takes the path of the program instead of searching PATH.
 func programFault(path string) string {
 	if fault := fileFault(path); fault != "" {
 		return fault
@@ -149,7 +156,7 @@ func awaitProgram(path string) {
 // startError replaces the system's error for a program that did not start by one
 // that names the cause.
 func startError(path string, err error) error {
-	fault := programFault(path)
+	fault := files.Inspect(path, func() string { return programFault(path) })
 	switch {
 	case fault != "":
 	case errors.Is(err, fs.ErrNotExist):
@@ -174,12 +181,16 @@ func startError(path string, err error) error {
 func exitFault(args []string, code int) string {
 	for i, arg := range args {
 		path, _, _ := strings.Cut(arg, " ")
-		fault := ""
-		if start := readStart(path); hasWindowsLineEnds(start) {
-			fault = contentFault(start)
-		} else if i > 0 && args[i-1] == "-c" && strings.Contains(path, "/") && (code == shellCannotRun || code == shellNotFound) {
-			fault = programFault(path)
-		}
+		shellFailed := i > 0 && args[i-1] == "-c" && strings.Contains(path, "/") && (code == shellCannotRun || code == shellNotFound)
+		fault := files.Inspect(path, func() string {
+			switch start := readStart(path); {
+			case hasWindowsLineEnds(start):
+				return contentFault(start)
+			case shellFailed:
+				return programFault(path)
+			}
+			return ""
+		})
 		if fault != "" {
 			return fmt.Sprintf("cannot run %s: %s", path, fault)
 		}

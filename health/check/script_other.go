@@ -5,6 +5,8 @@ package check
 import (
 	"os/exec"
 	"strings"
+
+	"github.com/muster-sd/muster/agent/files"
 )
 
 // setProcessGroup does nothing, because this system has no process groups. Only the
@@ -20,10 +22,12 @@ func killGroup(int) {}
 // ProgramFault explains why this machine cannot run a program. It returns an empty
 // string if it finds no reason.
 func ProgramFault(program string) string {
-	if _, err := exec.LookPath(program); err != nil {
-		return strings.TrimPrefix(err.Error(), "exec: ")
-	}
-	return ""
+	return files.Inspect(program, func() string {
+		if _, err := exec.LookPath(program); err != nil {
+			return strings.TrimPrefix(err.Error(), "exec: ")
+		}
+		return ""
+	})
 }
 
 // awaitProgram does nothing, because the start of a process blocks only its caller on this system.
