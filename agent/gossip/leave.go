@@ -55,7 +55,7 @@ func (d *departure) leave(ctx context.Context) error {
 	defer context.AfterFunc(d.tasks.ctx, cancel)()
 
 	d.announce(leaveOwn)
-	d.snapshot.save()
+	d.snapshot.saveWithin(d.timing.LeaveSettle / 4)
 	backoff.Sleep(ctx, min(d.timing.GossipInterval/4, directGap/2))
 	d.table.mu.Lock()
 	awaited := newLeaveAcks(d.table.others())

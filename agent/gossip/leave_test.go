@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"net"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -85,5 +86,23 @@ func TestCloseCutsWhatItOpened(t *testing.T) {
 	}
 	if err := <-joined; err == nil {
 		t.Error("it joined")
+	}
+}
+
+func TestLeaveDoesNotWaitForAHungDisk(t *testing.T) {
+	t.Parallel()
+	s := open(t, 0, server)
+	client := open(t, 1, func(cfg *Config) { cfg.SnapshotPath = filepath.Join(t.TempDir(), "members") })
+	client.join(s)
+	s.waitAll(maxWait, Alive, client)
+	client.snapshot.saving.Lock() // as a save does that waits for the disk
+	defer client.snapshot.saving.Unlock()
+	left := make(chan error, 1)
+	go func() { left <- client.Leave(t.Context()) }()
+	select {
+	case <-left:
+		s.waitAll(maxWait, Left, client)
+	case <-time.After(maxWait):
+		t.Error("the leave waits for the disk")
 	}
 }

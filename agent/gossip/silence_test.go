@@ -62,6 +62,30 @@ func TestSilenceEndsUnlessTheAddressIsSuspected(t *testing.T) {
 	})
 }
 
+// The only other member is frozen, so the clone's next exchange hangs.
+func TestCloneWaitsWhileItsExchangeHangs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		v, hosts := newVirtualPool(t, 2)
+		clone := hosts[1]
+		untilLive(t, 2, hosts...)
+		v.Isolate("node-0")
+		clone.table.mu.Lock()
+		clone.silence.keep(false)
+		clone.rejoiner.reassertSoon()
+		clone.table.mu.Unlock()
+		time.Sleep((silenceStep + 1) * clone.timing.ProbeInterval)
+		if err := clone.Refused(); err != ErrNotYet {
+			t.Errorf("while the exchange hangs: %v", err)
+		}
+		v.Reconnect("node-0")
+		time.Sleep(time.Minute)
+		if err := clone.Refused(); err != nil {
+			t.Errorf("after an exchange without the former address: %v", err)
+		}
+	})
+}
+
 func TestLocate(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

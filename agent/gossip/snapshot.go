@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -288,6 +289,18 @@ func (k *snapshot) saveIfDue(now time.Time) {
 	if due {
 		k.save()
 	}
+}
+
+// saveWithin is like save, but waits at most for the given time. The save then continues in the
+// background. A member's departure must reach the pool even if the disk hangs, because the member no
+// longer reports its checks, and its dead instances would otherwise stay in discovery.
+func (k *snapshot) saveWithin(limit time.Duration) {
+	saved, done := context.WithTimeout(context.Background(), limit)
+	go func() {
+		defer done()
+		k.save()
+	}()
+	<-saved.Done()
 }
 
 // save writes the snapshot file if the member list has changed since the last save.
