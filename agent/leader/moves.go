@@ -66,7 +66,7 @@ func (d *Deps) settleAddresses(ctx context.Context) (pending int, err error) {
 func (d *Deps) nodeOfAgent(m *gossip.Member) *catalog.Node {
 	view := d.View()
 	n, _ := view.Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil)
-	if n == nil || n.ID != m.ID || n.Name != m.Name || catalog.SameName(m.Name, d.Self().Name) || view.Shared.Has(m.Name) {
+	if n == nil || n.ID != m.ID || catalog.SameName(m.Name, d.Self().Name) || view.Shared.Has(m.Name) {
 		return nil
 	}
 	return n
@@ -81,7 +81,7 @@ func (d *Deps) settleAddress(ctx context.Context, m *gossip.Member, n *catalog.N
 	if err == nil && d.Locate != nil {
 		found = d.Locate(m, inCatalog)
 	}
-	isKnownMove := err == nil && w.movedTo == inCatalog
+	isKnownMove := w.movedTo == inCatalog
 	// Lost pings do not undo a move that earlier pings have shown. If the agent has really stopped,
 	// gossip reports its failure, because the former address is silent too.
 	if found == gossip.AtOtherAddress || (found == gossip.Nowhere && isKnownMove && m.Status == gossip.Alive) {
@@ -96,15 +96,20 @@ func (d *Deps) settleAddress(ctx context.Context, m *gossip.Member, n *catalog.N
 		return nil
 	}
 	w.movedTo = netip.Addr{}
+	isSilent := found == gossip.Nowhere && d.Listens != nil && !d.Listens(m.Name)
 	switch now := d.nodeOfAgent(m); {
 	case now == nil || now.ModifyIndex != n.ModifyIndex:
 		return nil // the node has changed during the pings
-	case m.Status == gossip.Failed && d.isPassing(m.Name):
-		return nil // discovery would return the address of a failed member as healthy
-	case m.Status == gossip.Alive && m.Tags[gossip.UnsyncedTag] != "":
+	case m.Status == gossip.Failed:
+		return nil // the address of a failed member is written together with its failure
+	case m.Tags[gossip.UnsyncedTag] != "":
 		// The catalog still has the check results of the former host. The node must not return with
 		// those results at the new address.
 		return d.memberFailed(ctx, m)
+	case isSilent:
+		// Nothing shows that the address from gossip is the better one. The agent may have moved, and
+		// may only be stalled at its new address.
+		return nil
 	}
 	r := &health.Register{Registration: catalog.Registration{Node: d.nodeOf(m)}}
 	if err := r.Normalize(); err != nil {
