@@ -3,6 +3,7 @@
 package discover
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
@@ -11,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -311,6 +313,47 @@ func TestFailuresOfAWSCredentialServices(t *testing.T) {
 	}
 }
 
+func TestOutageOfTheMetadataServiceIsNotBlamedOnCredentials(t *testing.T) {
+	for _, entry := range []string{ec2Entry + " region=eu-north-1", gceEntry} {
+		for status, want := range map[int]string{0: "metadata service is unreachable", 503: "is unavailable (status 503)"} {
+			isolateClouds(t)
+			synctest.Test(t, func(t *testing.T) { // the libraries pause between their attempts
+				_, err := lookUp(t.Context(), entry, &http.Client{Transport: &credentialService{status: status}})
+				if !strings.Contains(fmt.Sprint(err), want) || incident.Of(err) != "" {
+					t.Errorf("%s: got %v of the kind %q, want %q", entry, err, incident.Of(err), want)
+				}
+			})
+		}
+	}
+}
+
+func TestThrottledAgentAsksOncePerInterval(t *testing.T) {
+	isolateClouds(t)
+	_, ofEC2 := (&fakeCloud{pages: ec2Failure(503, "RequestLimitExceeded")}).lookUp(t, ec2Entry)
+	_, ofGCE := (&fakeCloud{pages: gceFailure(403, "rateLimitExceeded")}).lookUp(t, gceEntry)
+	for failure, throttled := range map[error]bool{ofEC2: true, ofGCE: true, errors.New("unreachable"): false} {
+		for name, run := range map[string]func(context.Context, Retry){
+			"at the start": func(ctx context.Context, r Retry) {
+				r.Run(ctx, func(_ int, _ []string, err error) (bool, error) { return false, err })
+			},
+			"after a loss": func(ctx context.Context, r Retry) {
+				r.Repeat(ctx, slog.New(slog.DiscardHandler), func() bool { return true }, func(context.Context, []string) (int, error) { return 0, nil })
+			},
+		} {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute-1)
+				defer cancel()
+				lookups := 0
+				run(ctx, Retry{Entries: []string{"entry"}, Interval: 30 * time.Second, Failed: func(int, time.Duration, error) {},
+					resolve: func(context.Context, []string) ([]string, error) { lookups++; return nil, failure }})
+				if (lookups <= 10) != throttled || lookups < 5 {
+					t.Errorf("%s, with %v: %d lookups in ten intervals", name, failure, lookups)
+				}
+			})
+		}
+	}
+}
+
 // gceList returns a page with the JSON names of Google's description of the API. Each instance is
 // given as its zone, status, tag and address.
 func gceList(next string, instances ...string) string {
@@ -339,24 +382,28 @@ func TestGCE(t *testing.T) {
 		`{"nextPageToken": "b"}`, gceList("", "eu-us-a RUNNING registry 10.0.0.2", "us-d RUNNING registry"),
 	}
 	runCloudCases(t, gceEntry, map[string]cloudCase{
-		"pages":           {pages: paged, want: "10.0.0.1 10.0.0.2"},
-		"zones":           {keys: "zone_pattern=us-.*", pages: paged, want: "10.0.0.1"},
-		"no instance":     {pages: []string{"{}"}, want: "no running instance has the tag", kind: incident.NoInstance},
-		"no address":      {keys: "zone_pattern=us-d", pages: paged, want: "none has an address", kind: incident.NoInstance},
-		"endless pages":   {pages: []string{gceList("a")}, want: "the same page twice"},
-		"no permission":   {pages: gceFailure(403, "forbidden"), want: `compute.instances.list in the project "shop"`, kind: incident.CloudDenied},
-		"no scope":        {pages: gceFailure(403, "insufficientPermissions"), want: "access scope", kind: incident.CloudDenied},
-		"disabled API":    {pages: gceFailure(403, "accessNotConfigured"), want: "not enabled", kind: incident.CloudDenied},
-		"throttled":       {pages: gceFailure(403, "rateLimitExceeded"), want: "throttled"},
-		"expired":         {pages: gceFailure(401, "authError"), want: "have expired", kind: incident.CloudCredentials},
-		"wrong project":   {keys: "project_name=shpo", pages: gceFailure(404, "notFound"), want: `"shpo" does not exist`},
-		"a proxy's page":  {pages: []string{"<html>hush</html>"}, want: "not a list of instances"},
-		"no account":      {without: "service-accounts", want: "the instance has no service account", kind: incident.CloudCredentials},
-		"no project":      {without: "project-id", want: "set the key project_name"},
-		"key as a path":   {keys: `credentials_file={hush}`, want: "no such file", kind: incident.CloudCredentials},
-		"endless file":    {keys: `credentials_file=/dev/zero`, want: "exceeds the limit", kind: incident.CloudCredentials},
-		"empty file":      {keys: `credentials_file=/dev/null`, want: "not a valid key", kind: incident.CloudCredentials},
-		"invalid pattern": {keys: "zone_pattern=us-(", want: "must be a regular expression"},
+		"pages":            {pages: paged, want: "10.0.0.1 10.0.0.2"},
+		"zones":            {keys: "zone_pattern=us-.*", pages: paged, want: "10.0.0.1"},
+		"no instance":      {pages: []string{"{}"}, want: "no running instance has the tag", kind: incident.NoInstance},
+		"no address":       {keys: "zone_pattern=us-d", pages: paged, want: "none has an address", kind: incident.NoInstance},
+		"a zone is down":   {pages: []string{`{"unreachables": ["zones/us-a"], "nextPageToken": "a"}`, "{}"}, want: "a zone of Compute Engine is unreachable"},
+		"a zone's warning": {pages: []string{`{"items": {"zones/us-a": {"warning": {"code": "UNREACHABLE"}}}}`}, want: "a zone of Compute Engine is unreachable"},
+		"another zone is":  {keys: "zone_pattern=eu-.*", pages: []string{`{"unreachables": ["zones/us-a"]}`}, want: "no running instance", kind: incident.NoInstance},
+		"found elsewhere":  {pages: []string{`{"unreachables": ["zones/us-b"], "nextPageToken": "a"}`, gceList("", "us-a RUNNING registry 10.0.0.1")}, want: "10.0.0.1"},
+		"endless pages":    {pages: []string{gceList("a")}, want: "the same page twice"},
+		"no permission":    {pages: gceFailure(403, "forbidden"), want: `compute.instances.list in the project "shop"`, kind: incident.CloudDenied},
+		"no scope":         {pages: gceFailure(403, "insufficientPermissions"), want: "access scope", kind: incident.CloudDenied},
+		"disabled API":     {pages: gceFailure(403, "accessNotConfigured"), want: "not enabled", kind: incident.CloudDenied},
+		"throttled":        {pages: gceFailure(403, "rateLimitExceeded"), want: "throttling"},
+		"expired":          {pages: gceFailure(401, "authError"), want: "have expired", kind: incident.CloudCredentials},
+		"wrong project":    {keys: "project_name=shpo", pages: gceFailure(404, "notFound"), want: `"shpo" does not exist`},
+		"a proxy's page":   {pages: []string{"<html>hush</html>"}, want: "not a list of instances"},
+		"no account":       {without: "service-accounts", want: "the instance has no service account", kind: incident.CloudCredentials},
+		"no project":       {without: "project-id", want: "set the key project_name"},
+		"key as a path":    {keys: `credentials_file={hush}`, want: "no such file", kind: incident.CloudCredentials},
+		"endless file":     {keys: `credentials_file=/dev/zero`, want: "exceeds the limit", kind: incident.CloudCredentials},
+		"empty file":       {keys: `credentials_file=/dev/null`, want: "not a valid key", kind: incident.CloudCredentials},
+		"invalid pattern":  {keys: "zone_pattern=us-(", want: "must be a regular expression"},
 	})
 }
 

@@ -145,7 +145,7 @@ func ec2Error(status int, body []byte, keys aws.Credentials) error {
 	case "AuthFailure", "InvalidClientTokenId", "SignatureDoesNotMatch":
 		return incident.CloudCredentials.Mark(fmt.Errorf("EC2 rejects the credentials from %s; check them, the region and this host's clock (%s)", keys.Source, code))
 	case "RequestLimitExceeded", "Throttling":
-		return fmt.Errorf("EC2 is throttling the account's requests (%s)", code)
+		return fmt.Errorf("%w of the account (%s)", errThrottled, code)
 	}
 	return fmt.Errorf("EC2 has responded with an error (%s)", code)
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,7 +23,7 @@ const (
 	gceEndpointVariable = "CLOUDSDK_API_ENDPOINT_OVERRIDES_COMPUTE"
 	// gceFields selects the fields of gcePage. The others include each instance's metadata, which
 	// can be large, and can contain secrets.
-	gceFields = "nextPageToken,items/*/instances(status,tags/items,networkInterfaces/networkIP)"
+	gceFields = "nextPageToken,unreachables,items/*/warning/code,items/*/instances(status,tags/items,networkInterfaces/networkIP)"
 )
 
 func checkGCE(s settings) error {
@@ -42,8 +43,23 @@ func zonePattern(s settings) (*regexp.Regexp, error) {
 // gcePage is the part of an aggregated list of instances that the lookup needs.
 type gcePage struct {
 	// Items is keyed by "zones/" and the name of a zone.
-	Items         map[string]struct{ Instances []gceInstance }
+	Items map[string]struct {
+		Instances []gceInstance
+		Warning   struct{ Code string }
+	}
+	Unreachables  []string
 	NextPageToken string
+}
+
+// lacksZone reports whether the API could not reach one of the wanted zones.
+func (p *gcePage) lacksZone(wanted *regexp.Regexp) bool {
+	isWanted := func(scope string) bool { return wanted.MatchString(path.Base(scope)) }
+	for scope, zone := range p.Items {
+		if zone.Warning.Code == "UNREACHABLE" && isWanted(scope) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(p.Unreachables, isWanted)
 }
 
 type gceInstance struct {
@@ -74,7 +90,7 @@ func listGCE(ctx context.Context, s settings, client *http.Client) ([]string, er
 	// Without returnPartialSuccess, an outage of any one zone would fail the whole list.
 	query := url.Values{"returnPartialSuccess": {"true"}, "fields": {gceFields}}
 	var addresses []string
-	for {
+	for incomplete := false; ; {
 		page, err := account.listInstances(ctx, base+"/projects/"+url.PathEscape(account.project)+"/aggregated/instances?"+query.Encode())
 		if err != nil {
 			return nil, err
@@ -88,6 +104,10 @@ func listGCE(ctx context.Context, s settings, client *http.Client) ([]string, er
 					addresses = append(addresses, in.address())
 				}
 			}
+		}
+		incomplete = incomplete || page.lacksZone(zones)
+		if page.NextPageToken == "" && incomplete && len(addresses) == 0 {
+			return nil, errors.New("the list of instances is incomplete, because a zone of Compute Engine is unreachable")
 		}
 		if page.NextPageToken == "" || len(addresses) >= maxInstances {
 			return addresses, nil
@@ -133,7 +153,7 @@ func gceError(status int, body []byte, project string) error {
 	code := errorCode(status, reason)
 	switch {
 	case status == http.StatusTooManyRequests, reason == "rateLimitExceeded", reason == "userRateLimitExceeded":
-		return fmt.Errorf("the project's requests to Compute Engine are being throttled (%s)", code)
+		return fmt.Errorf("%w of the project (%s)", errThrottled, code)
 	case status == http.StatusUnauthorized:
 		return incident.CloudCredentials.Mark(fmt.Errorf("the credentials have expired, or Compute Engine rejects them (%s)", code))
 	case reason == "accessNotConfigured":

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -86,6 +87,12 @@ func (a *googleAccount) logInAsInstance(ctx context.Context, instance *metadata.
 	text, err := instance.GetWithContext(ctx, "instance/service-accounts/default/token")
 	if _, ok := errors.AsType[metadata.NotDefinedError](err); ok {
 		return errors.New("found no Google credentials, because the instance has no service account")
+	}
+	if failed, ok := errors.AsType[*metadata.Error](err); ok && isUnavailable(failed.Code) {
+		return fmt.Errorf("%w, because the metadata service is unavailable (status %d)", errNoGoogleToken, failed.Code)
+	}
+	if _, ok := errors.AsType[net.Error](err); ok {
+		return fmt.Errorf("%w, because the metadata service is unreachable; outside Compute Engine, set the key credentials_file", errNoGoogleToken)
 	}
 	a.token = new(oauth2.Token)
 	if err != nil || json.Unmarshal([]byte(text), a.token) != nil || a.token.AccessToken == "" {

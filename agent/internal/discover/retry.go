@@ -25,9 +25,18 @@ type Retry struct {
 	Interval time.Duration
 	// Max limits the attempts. Zero means no limit.
 	Max int
+	// resolve replaces [Resolve] in tests.
+	resolve func(context.Context, []string) ([]string, error)
 	// Failed is called after each failed attempt that will be retried, with the delay until the
 	// retry.
 	Failed func(attempt int, delay time.Duration, err error)
+}
+
+func (r Retry) lookUp(ctx context.Context) ([]string, error) {
+	if r.resolve != nil {
+		return r.resolve(ctx, r.Entries)
+	}
+	return Resolve(ctx, r.Entries)
 }
 
 // Run resolves the entries and calls join until that reports success or ctx is done. It returns an
@@ -41,13 +50,16 @@ func (r Retry) Run(ctx context.Context, join func(attempt int, addresses []strin
 		delay = min(firstRetry, r.Interval)
 	}
 	for attempt := 1; ; attempt++ {
-		addresses, lookupErr := Resolve(ctx, r.Entries)
+		addresses, lookupErr := r.lookUp(ctx)
 		joined, err := join(attempt, addresses, lookupErr)
 		switch {
 		case joined || ctx.Err() != nil:
 			return nil
 		case attempt == r.Max:
 			return err
+		}
+		if errors.Is(lookupErr, errThrottled) {
+			delay = r.Interval
 		}
 		if r.Failed(attempt, delay, err); !backoff.Sleep(ctx, delay) {
 			return nil
@@ -57,8 +69,9 @@ func (r Retry) Run(ctx context.Context, join func(attempt int, addresses []strin
 }
 
 // Repeat resolves and joins the entries whenever lost returns true, until ctx is canceled. It calls
-// lost two to four times per Interval, so that an agent rejoins within one Interval. It ignores
-// Max, because an outage must not make running agents exit.
+// lost two to four times per Interval, so that an agent rejoins within one Interval, but at most once
+// while the cloud throttles the lookups. It ignores Max, because an outage must not make running agents
+// exit.
 func (r Retry) Repeat(ctx context.Context, logger *slog.Logger, lost func() bool, join func(context.Context, []string) (int, error)) {
 	least := max(r.Interval, firstRetry) / 4
 	var warned time.Time
@@ -66,7 +79,7 @@ func (r Retry) Repeat(ctx context.Context, logger *slog.Logger, lost func() bool
 		if !lost() {
 			continue
 		}
-		addresses, lookupErr := Resolve(ctx, r.Entries)
+		addresses, lookupErr := r.lookUp(ctx)
 		n, err := join(ctx, addresses)
 		switch err = errors.Join(lookupErr, err); {
 		case n > 0 && !lost():
@@ -74,6 +87,11 @@ func (r Retry) Repeat(ctx context.Context, logger *slog.Logger, lost func() bool
 		case err != nil && ctx.Err() == nil && time.Since(warned) >= warnInterval:
 			warned = time.Now()
 			logger.Warn("cannot find the missing servers at the configured join addresses; will retry", "error", err)
+		}
+		// All agents lose their servers at once, and share the rate limit of their cloud account. New
+		// servers need the same lookup to form their cluster.
+		if errors.Is(lookupErr, errThrottled) {
+			backoff.Sleep(ctx, r.Interval)
 		}
 	}
 }
