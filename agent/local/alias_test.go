@@ -327,3 +327,59 @@ func TestWatchService(t *testing.T) {
 		t.Errorf("%d channels are left", len(r.notifiers))
 	}
 }
+
+// changingCatalog responds to each query from the next state of a list, and then keeps the last
+// state. In state 0 the instance "db" is missing. A negative state is a critical registration of it,
+// and a positive state is a registration without checks.
+type changingCatalog struct {
+	Catalog
+	services, checks []int
+}
+
+func nextState(states *[]int) int {
+	state := (*states)[0]
+	if len(*states) > 1 {
+		*states = (*states)[1:]
+	}
+	return state
+}
+
+func (c *changingCatalog) NodeServices(context.Context, mvcc.ReadOptions, *catalog.NodeServices) (*catalog.NodeDetail, mvcc.Meta, error) {
+	detail := &catalog.NodeDetail{Node: &catalog.Node{Name: "two"}}
+	if state := nextState(&c.services); state != 0 {
+		db := &catalog.Service{ID: "db"}
+		db.CreateIndex = uint64(100 + state)
+		detail.Services = []*catalog.Service{db}
+	}
+	return detail, mvcc.Meta{Index: 1}, nil
+}
+
+func (c *changingCatalog) NodeChecks(context.Context, mvcc.ReadOptions, *health.NodeChecks) ([]*health.Check, mvcc.Meta, error) {
+	if nextState(&c.checks) < 0 {
+		return []*health.Check{{Node: "two", ID: "up", ServiceID: "db", Status: health.Critical}}, mvcc.Meta{Index: 1}, nil
+	}
+	return nil, mvcc.Meta{Index: 1}, nil
+}
+
+// A critical target must not look like a target without checks while it comes and goes.
+func TestAliasOfATargetThatComesAndGoes(t *testing.T) {
+	for name, c := range map[string]struct {
+		services, checks []int
+		healthy          bool
+	}{
+		"registered":                 {[]int{-1}, []int{0, -1}, false},
+		"removed":                    {[]int{-1, 0}, []int{0}, false},
+		"registered, then removed":   {[]int{-1, -1, 0}, []int{0}, false},
+		"registered again and again": {[]int{-1, -2, -2, -3, -3, 0}, []int{0}, false},
+		"really without checks":      {[]int{1}, []int{0}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cat := &changingCatalog{services: c.services, checks: c.checks}
+			target := &remoteTarget{catalog: cat, token: func() string { return "" }, node: "two", service: "db"}
+			state, err := target.Next(t.Context())
+			if healthy := state.Found && len(state.Checks) == 0; err != nil || healthy != c.healthy {
+				t.Errorf("healthy is %t, want %t; error: %v", healthy, c.healthy, err)
+			}
+		})
+	}
+}

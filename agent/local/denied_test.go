@@ -26,7 +26,7 @@ func TestRepairedTokenTakesEffect(t *testing.T) {
 		"new instance":       {func(t *testing.T, r *Registry) { add(t, r, web("b")) }, "+b"},
 		"node check": {func(t *testing.T, r *Registry) {
 			addCheck(t, r, check.Definition{ID: "disk", Name: "disk", TTL: time.Hour})
-		}, "+disk=critical +a,x=passing,y=passing"},
+		}, "+disk=critical +a,x=passing,y=passing,disk=critical"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

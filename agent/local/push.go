@@ -120,11 +120,35 @@ func (w *writer) writeServices(ctx context.Context) error {
 	// Collect the instances to write before vacateIDs frees the check IDs that move between
 	// instances. An instance that is registered in between could otherwise be written with a check
 	// ID that the catalog still has under another instance.
-	due := w.table.dueServices()
+	due, ofNode := w.table.dueServices()
 	if err := w.vacateIDs(ctx); err != nil {
 		return err
 	}
+	if err := w.repeatNodeFailures(ctx, due, ofNode); err != nil {
+		return err
+	}
 	return w.writeDue(ctx, due)
+}
+
+// repeatNodeFailures registers the node's failing checks again, in case the catalog has lost the
+// node. It skips the checks that every instance in due includes; see [table.dueServices]. An
+// instance cannot include a check with another token, because the servers would deny the write if
+// the instance's token covers only its service.
+//
+// A rejection does not hold up the instances, because the catalog almost always has the checks.
+func (w *writer) repeatNodeFailures(ctx context.Context, due []dueService, byToken map[string][]*health.Check) error {
+	isIncluded := func(c *health.Check) bool {
+		return !slices.ContainsFunc(due, func(d dueService) bool { return !slices.Contains(d.checks, c) })
+	}
+	for _, token := range slices.Sorted(maps.Keys(byToken)) {
+		for batch := range slices.Chunk(slices.DeleteFunc(byToken[token], isIncluded), MaxChecksPerCall) {
+			err := w.register(ctx, w.table.options(token, mvcc.Origin{}), w.table.registration(nil, batch))
+			if err != nil && !refused(err) && !isThrottled(err) {
+				return fmt.Errorf("cannot register check %q: %w", batch[0].ID, err)
+			}
+		}
+	}
+	return nil
 }
 
 // handleRegistration processes the outcome err of writing an instance and its checks to the

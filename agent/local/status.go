@@ -12,16 +12,24 @@ import (
 )
 
 // UpdateTTL sets the status and output of a TTL check and resets its TTL. It waits briefly until
-// the update is saved, but succeeds even if the disk hangs.
-func (r *Registry) UpdateTTL(_ context.Context, o mvcc.WriteOptions, id string, status health.Status, output string) error {
+// the update is saved. It also waits for a new status to reach the catalog, because the caller may
+// go on to create a session that depends on the check. Both waits together end after maxSaveWait, so
+// UpdateTTL succeeds even if the disk or the servers hang.
+func (r *Registry) UpdateTTL(ctx context.Context, o mvcc.WriteOptions, id string, status health.Status, output string) error {
 	if !isKnownStatus(status) {
 		return registration.Invalid("Invalid check status: '%s'", status)
 	}
+	before := r.table.Check(id)
 	if err := r.updateTTL(o, id, status, output); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, maxSaveWait)
+	defer cancel()
 	r.runners.saveState(id)
 	r.store.awaitState(id)
+	if before == nil || before.Status != status {
+		r.syncer.await(ctx)
+	}
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -299,7 +300,7 @@ func TestRefusedEntries(t *testing.T) {
 		stop := running(r, cat)
 		defer stop()
 		synctest.Wait()
-		expect(t, "the others are written", cat.wrote(), "+node +a=critical +c=critical +good")
+		expect(t, "the others are written", cat.wrote(), "+node +a=critical +c=critical +good,a=critical,c=critical")
 		nudge(r.due)
 		synctest.Wait()
 		expect(t, "it is not offered again at once", cat.wrote(), "")
@@ -309,7 +310,7 @@ func TestRefusedEntries(t *testing.T) {
 		}
 		cat.setFault(nil)
 		time.Sleep(2 * FullSyncInterval)
-		expect(t, "it is offered at the next full sync", cat.wrote(), "+bad=passing +bad")
+		expect(t, "it is offered at the next full sync", cat.wrote(), "+bad=passing +bad,a=critical,c=critical")
 	})
 }
 
@@ -543,6 +544,46 @@ func TestFirstSyncIsAnnounced(t *testing.T) {
 			early := len(calls)
 			settle(5 * time.Minute)
 			expect(t, name, fmt.Sprint(early, len(calls)), c.want)
+		})
+	}
+}
+
+// slowWrites is a fake catalog that delays each registration.
+type slowWrites struct {
+	*fakeCatalog
+	delay time.Duration
+}
+
+func (s slowWrites) Register(ctx context.Context, o mvcc.WriteOptions, c *health.Register) error {
+	time.Sleep(s.delay)
+	return s.fakeCatalog.Register(ctx, o, c)
+}
+
+// A TTL report returns once the catalog has its new status, or after maxSaveWait.
+func TestTTLReportWaitsForANewStatus(t *testing.T) {
+	for name, c := range map[string]struct {
+		report      health.Status
+		delay, want time.Duration
+		listed      health.Status
+	}{
+		"a new status":    {health.Passing, 100 * time.Millisecond, 100 * time.Millisecond, health.Passing},
+		"slow servers":    {health.Passing, time.Second, maxSaveWait, health.Critical},
+		"the same status": {health.Critical, time.Second, 0, health.Critical},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, cat := open(t, Config{}), slowWrites{newFakeCatalog(), c.delay}
+				defer running(r, cat)()
+				add(t, r, web("a", ttl("up")))
+				time.Sleep(10 * time.Second)
+				began := time.Now()
+				if err := r.UpdateTTL(t.Context(), asker, "up", c.report, "news"); err != nil {
+					t.Fatal(err)
+				}
+				if waited, listed := time.Since(began), cat.status("up"); waited != c.want || listed != c.listed {
+					t.Errorf("after %s the catalog has %s, want %s and %s", waited, listed, c.want, c.listed)
+				}
+			})
 		})
 	}
 }

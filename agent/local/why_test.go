@@ -283,14 +283,16 @@ func TestWritesCarryTheTokenOfTheRegistration(t *testing.T) {
 		cat.lose()
 		r = open(t, Config{DataDir: folder, Tokens: fakeTokens{}})
 		defer running(r, cat)()
-		wrote("after a restart, to an empty catalog", "node:agent _node_maintenance:operator disk:other mem:default web-1,up:mine")
+		const repeated = "mem:default _node_maintenance:operator" // failing node checks precede instances
+		wrote("after a restart, to an empty catalog",
+			"node:agent _node_maintenance:operator disk:other mem:default "+repeated+" disk:other web-1,up:mine")
 		do(r.RemoveCheck(t.Context(), mvcc.WriteOptions{Token: "caller"}, "disk"))
 		do(r.RemoveService(t.Context(), mvcc.WriteOptions{Token: "caller"}, "web-1"))
 		wrote("removed", "-disk:agent -web-1:agent")
 		configured := web("web-2", ttl("own"))
 		configured.Token = "file"
 		do(r.Load([]check.Registration{configured, web("web-3")}, nil))
-		wrote("from the configuration", "web-2,own:file web-3:files")
+		wrote("from the configuration", repeated+" web-2,own:file web-3:files")
 		do(r.UpdateTTL(t.Context(), asker, "own", health.Passing, ""))
 		wrote("what its check says", "own:file")
 	})

@@ -70,7 +70,7 @@ func TestNodeChecksPrecedeInstances(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer running(r, cat)()
-		expectWrites(t, "the first sync", cat, "+node +_node_maintenance=critical +a")
+		expectWrites(t, "the first sync", cat, "+node +_node_maintenance=critical +a,_node_maintenance=critical")
 	})
 }
 

@@ -137,7 +137,7 @@ func (o *appHost) judge(a *app, steps []step) (returns int) {
 		isUnhealthy := func(c condition) bool { return !c.isHealthy() }
 		validFrom := later(failedAt, o.resultsEnded(a, goneAt, s.at))
 		if rejoins && before.nodeGone {
-			validFrom = later(validFrom, cut.ended.Add(-a.noticeTime()))
+			validFrom = later(validFrom, o.noticedUntil(a, cut.ended))
 		}
 		isValid := func(pass time.Time) bool { return !pass.Before(validFrom) && !pass.After(s.at) }
 		finding := ""
@@ -173,11 +173,28 @@ func (o *appHost) cutAt(now time.Time) (interval, bool) {
 	return interval{}, false
 }
 
+// noticedUntil returns the latest time of a failure of the application that its agent must have
+// detected by now. A check with a threshold starts its count again when the agent restarts, so a
+// restart extends the time by the outage and by the count before it.
+func (o *appHost) noticedUntil(a *app, now time.Time) time.Time {
+	until := now.Add(-a.noticeTime())
+	for _, out := range slices.Backward(o.outages) {
+		if a.hasFailureThreshold() && out.ended.After(until) && out.ended.Before(now) {
+			until = out.began.Add(-a.noticeTime())
+		}
+	}
+	return until
+}
+
+func (a *app) hasFailureThreshold() bool {
+	return strings.Contains(a.thresholds, "failures_before_critical")
+}
+
 // noticeTime returns the longest time from an application's last successful check until its agent
 // has detected and announced a failure.
 func (a *app) noticeTime() time.Duration {
 	const run = 4*time.Second + probeTimeout
-	if strings.Contains(a.thresholds, "failures_before_critical") {
+	if a.hasFailureThreshold() {
 		return 3*run + time.Second
 	}
 	return run + time.Second
