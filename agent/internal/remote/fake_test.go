@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/incident/incidenttest"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -25,6 +26,8 @@ const roundTrip = 80 * time.Millisecond
 type fakeWAN struct {
 	// serve returns the result of a query.
 	serve func(ctx context.Context, q *rpc.QueryRequest) any
+	// reported tracks the faults that the gateway has logged.
+	reported incidenttest.Faults
 
 	mu     sync.Mutex
 	faults map[string]error // by server or datacenter
@@ -49,7 +52,7 @@ func newFake(t *testing.T) (*fakeWAN, *Gateway) {
 		return &kv.Entry{Key: q.Options.Datacenter + q.Token}
 	}}
 	g := NewGateway(Config{
-		Datacenter: "dc1", Pool: w, Count: func(string) {}, Logger: slog.New(slog.DiscardHandler),
+		Datacenter: "dc1", Pool: w, Count: func(string) {}, Logger: slog.New(&w.reported),
 		Connect:    func(string, func(string) (string, error)) Client { return w },
 		LocalToken: func(secret string) bool { return secret == "local" },
 	})

@@ -75,6 +75,9 @@ func newDatacenter(name string, c *Config, tasks *sync.WaitGroup) *datacenter {
 		for backoff.Sleep(d.ctx, tick) {
 			d.countSilence()
 		}
+		if context.Cause(d.ctx) == errNoPath {
+			d.logger.Info("datacenter has left the WAN pool", "datacenter", d.name, incident.WAN.Ends(d.name))
+		}
 	})
 	return d
 }
@@ -159,7 +162,7 @@ func (d *datacenter) probe(ctx context.Context, s *server) error {
 		d.silent = 0
 		if d.up.Err() != nil && d.ctx.Err() == nil {
 			d.up, d.setDown = context.WithCancelCause(d.ctx)
-			d.logger.Info("datacenter is reachable again", "datacenter", d.name)
+			d.logger.Info("datacenter is reachable again", "datacenter", d.name, incident.WAN.Ends(d.name))
 		}
 	}
 	return err
@@ -185,7 +188,7 @@ func (d *datacenter) countSilence() {
 		cause = fmt.Errorf("no response for at least %v", silentLimit)
 	}
 	d.setDown(unreachable(d.name, cause))
-	d.logger.Warn("datacenter is unreachable", "datacenter", d.name, "error", cause, incident.WAN.Attr())
+	d.logger.Warn("datacenter is unreachable", "datacenter", d.name, "error", cause, incident.WAN.Begins(d.name))
 }
 
 // candidate is a server with its status at the start of a request.

@@ -110,6 +110,27 @@ func TestSilentDatacenter(t *testing.T) {
 	})
 }
 
+func TestOutageOfADatacenterIsReportedWhileItLasts(t *testing.T) {
+	for name, end := range map[string]func(*fakeWAN, *Gateway){
+		"it responds again": func(w *fakeWAN, _ *Gateway) { w.set("dc2", nil) },
+		"it is removed":     func(_ *fakeWAN, g *Gateway) { g.datacenters["dc2"].stop(errNoPath) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w, g := newFake(t)
+				w.set("dc2", errSilent)
+				time.Sleep(time.Hour)
+				during := w.reported.Count()
+				end(w, g)
+				time.Sleep(10 * time.Second)
+				if after := w.reported.Count(); during != 1 || after != 0 {
+					t.Errorf("%d faults during the outage and %d after it, want 1 and 0", during, after)
+				}
+			})
+		})
+	}
+}
+
 func TestPendingWriteIsUncertain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, g := newFake(t)
