@@ -54,7 +54,7 @@ var layers = map[layer][]string{
 	base:   {"kv/mvcc"},
 	tables: {"catalog", "health", "kv", "filter", "agent/migration"},
 	utilities: {"agent/audit", "agent/backoff", "agent/charset", "agent/coalesce", "agent/errno", "agent/fair", "agent/files", "agent/incident", "agent/internal/attempt",
-		"agent/jsonfault", "agent/memory", "agent/parallel", "agent/version", "api/internal", "kv/cache"},
+		"agent/jsonfault", "agent/memory", "agent/parallel", "agent/tcpreset", "agent/version", "api/internal", "kv/cache"},
 	checks:      {"health/check"},
 	transport:   {"agent/certs", "agent/consensus", "agent/gossip", "agent/internal/tlsconn", "agent/internal/vfs", "agent/listen", "agent/rpc"},
 	machine:     {"agent/state", "agent/rights", "agent/internal/pseudonym"},

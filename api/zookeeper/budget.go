@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
@@ -14,9 +15,9 @@ var errSlowClient = errors.New("the client transferred a large request or reply 
 
 func (c *conn) abort() { c.close(errSlowClient) }
 
-// reserve waits for room in the memory budget. The connection reads no pings during the wait, so
-// reserve gives up before the session can expire. The protocol has no error code for a lack of
-// memory. The caller closes the connection instead, which makes the client retry.
+// reserve waits for room in the memory budget. The connection answers no pings during the wait, so
+// reserve gives up before the client does. The protocol has no error code for a lack of memory. The
+// caller closes the connection instead, which makes the client retry.
 func (c *conn) reserve(claim memory.Claim) (*memory.Reservation, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.leaderTimeout())
 	defer cancel()
@@ -82,8 +83,12 @@ func (c *conn) endReplyWith(size int, key any, encode func(*jute.Encoder)) {
 		if c.send(); c.ctx.Err() == nil {
 			_, err = c.socket.Write(header)
 		}
-		if err == nil && c.ctx.Err() == nil {
-			_, err = c.socket.Write(body)
+		for piece := range slices.Chunk(body, flushBytes) {
+			if err != nil || c.ctx.Err() != nil {
+				break
+			}
+			_, err = c.socket.Write(piece)
+			c.wrote()
 		}
 		reservation.Release()
 	}

@@ -21,6 +21,7 @@ import (
 type conn struct {
 	server *Server
 	socket net.Conn
+	input  *lookahead
 	// ctx is canceled when the connection ends. close cancels it, and can be called from any
 	// goroutine without blocking.
 	ctx   context.Context
@@ -35,6 +36,7 @@ type conn struct {
 	renewal     renewal
 	watcher     watcher
 	submitted   atomic.Pointer[proposal]
+	established atomic.Bool // the handshake has succeeded
 	closing     atomic.Bool // the client has asked to end its session
 
 	// The following fields, up to outMu, are used only by the connection's own goroutine.
@@ -46,8 +48,6 @@ type conn struct {
 	// received is when the current requests were read.
 	received   time.Time
 	replyingTo jute.Opcode
-	// deadlineBase is the time of the session renewal on which the socket's current deadline is based.
-	deadlineBase time.Time
 
 	// outMu guards out and writes to the socket. A goroutine that also needs the hub's lock must
 	// acquire outMu first.
@@ -63,6 +63,7 @@ func (s *Server) serveConn(ctx context.Context, socket net.Conn) {
 	s.counters.connections.Add(1)
 	defer s.counters.connections.Add(-1)
 	c := &conn{server: s, socket: socket}
+	c.input = newLookahead(socket, c.heard)
 	c.ctx, c.close = context.WithCancelCause(context.WithValue(ctx, fair.SourceKey{}, socket.RemoteAddr().String()))
 	context.AfterFunc(c.ctx, c.closeSocket)
 	c.close(c.serve())
@@ -74,7 +75,7 @@ func (s *Server) serveConn(ctx context.Context, socket net.Conn) {
 
 	err := context.Cause(c.ctx)
 	_, network := errors.AsType[*net.OpError](err)
-	if network || ctx.Err() != nil || errors.Is(err, io.EOF) || errors.Is(err, errSessionEnded) {
+	if network || ctx.Err() != nil || errors.Is(err, io.EOF) || errors.Is(err, errSessionEnded) || errors.Is(err, errSilent) {
 		return
 	}
 	s.counters.dropped.Add(1)
@@ -87,8 +88,7 @@ func (c *conn) warn(kind incident.Kind, message string, err error) {
 
 // serve handles the connection until it must be closed, and returns the reason.
 func (c *conn) serve() error {
-	input := newLookahead(c.socket)
-	c.in.From = input
+	c.in.From = c.input
 	c.socket.SetDeadline(time.Now().Add(handshakeTimeout))
 	for len(c.in.Buffered()) < wordBytes {
 		if err := c.in.Fill(); err != nil {
@@ -99,9 +99,14 @@ func (c *conn) serve() error {
 		io.WriteString(c.socket, text)
 		return io.EOF
 	}
-	input.watch(c.interrupt)
-	defer input.stop()
+	c.input.watch(c.interrupt)
+	defer c.input.stop()
 	err := c.handshake()
+	if err == nil {
+		c.socket.SetDeadline(time.Time{})
+		c.established.Store(true)
+		c.server.tasks.Go(c.guardSession)
+	}
 	for err == nil {
 		if err = c.executeBuffered(); err == nil {
 			err = c.fill()
@@ -271,6 +276,8 @@ func (c *conn) send() {
 	if len(c.out.Bytes) > 0 && c.ctx.Err() == nil {
 		if err := writeFrames(c.socket, c.out.Bytes); err != nil {
 			c.close(err)
+		} else {
+			c.wrote()
 		}
 	}
 	c.out.Bytes = c.out.Bytes[:0]

@@ -5,16 +5,21 @@ import (
 	"io"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
-// lookahead is a reader that detects a client's disconnect while the connection is busy with a
-// request. Only a read reveals a disconnect. If Read has not been called for lookaheadDelay,
-// lookahead therefore reads the socket in the background and buffers the bytes. Read, watch and
-// stop must be called from the same goroutine.
+// lookahead is a reader that notices a client's pings and its disconnect while the connection is
+// busy with a request or with output. Only a read reveals either. If Read has not been called for
+// lookaheadDelay, lookahead therefore reads the socket in the background and buffers the bytes.
+// Read, watch and stop must be called from the same goroutine.
 type lookahead struct {
 	socket io.Reader
-	timer  *time.Timer // starts the background read; nil until watch is called
+	// arrived is called whenever the socket returns bytes. It must not block.
+	arrived func()
+	// full is true while the buffer has no room for background reads.
+	full  atomic.Bool
+	timer *time.Timer // starts the background read; nil until watch is called
 
 	mu      sync.Mutex
 	changed sync.Cond
@@ -24,8 +29,8 @@ type lookahead struct {
 	reading, running bool
 }
 
-func newLookahead(socket io.Reader) *lookahead {
-	l := &lookahead{socket: socket}
+func newLookahead(socket io.Reader, arrived func()) *lookahead {
+	l := &lookahead{socket: socket, arrived: arrived}
 	l.changed.L = &l.mu
 	return l
 }
@@ -62,6 +67,7 @@ func (l *lookahead) Read(p []byte) (n int, err error) {
 	} else {
 		n = copy(p, l.unread)
 		l.unread = l.unread[n:]
+		l.full.Store(len(l.unread) >= maxLookaheadBytes)
 		if len(l.unread) == 0 {
 			l.unread = nil
 		}
@@ -80,10 +86,11 @@ func (l *lookahead) run() (err error) {
 	}
 	l.running = true
 	piece := make([]byte, lookaheadPiece)
-	for err == nil && !l.reading && len(l.unread) < maxLookaheadBytes {
+	for err == nil && !l.reading && !l.full.Load() {
 		var n int
 		n, err = l.readSocket(piece)
 		l.unread = append(l.unread, piece[:n]...)
+		l.full.Store(len(l.unread) >= maxLookaheadBytes)
 	}
 	l.running = false
 	l.changed.Signal()
@@ -94,5 +101,9 @@ func (l *lookahead) run() (err error) {
 func (l *lookahead) readSocket(p []byte) (int, error) {
 	l.mu.Unlock()
 	defer l.mu.Lock()
-	return l.socket.Read(p)
+	n, err := l.socket.Read(p)
+	if n > 0 {
+		l.arrived()
+	}
+	return n, err
 }

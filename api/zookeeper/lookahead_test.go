@@ -13,7 +13,7 @@ func TestLookahead(t *testing.T) {
 	for size, noticed := range map[int]bool{0: true, 5000: true, 2 * maxLookaheadBytes: false} {
 		synctest.Test(t, func(t *testing.T) {
 			client, socket := net.Pipe()
-			l, gone := newLookahead(socket), make(chan error, 2)
+			l, gone := newLookahead(socket, func() {}), make(chan error, 2)
 			l.watch(func(err error) { gone <- err })
 			defer l.stop()
 			time.Sleep(2 * lookaheadDelay)
@@ -40,7 +40,7 @@ func TestLookaheadIgnoresTheDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, socket := net.Pipe()
 		socket.SetDeadline(time.Now().Add(time.Second))
-		newLookahead(socket).watch(func(err error) { t.Error(err) })
+		newLookahead(socket, func() {}).watch(func(err error) { t.Error(err) })
 		time.Sleep(time.Minute)
 	})
 }

@@ -74,7 +74,7 @@ func (c *conn) closeSocket() {
 		case <-time.After(time.Until(p.deadline)):
 		}
 	}
-	c.socket.Close()
+	c.disconnect()
 }
 
 // sendBatches executes the writes of several connections with the same token in one log entry. A result

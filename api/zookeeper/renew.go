@@ -14,13 +14,21 @@ import (
 type renewal struct {
 	// queued is true while the connection waits for the renewer's next request to the leader.
 	queued atomic.Bool
+	// unanswered is true from the sending of a renewal until the leader has responded to one.
+	unanswered atomic.Bool
 	// acknowledged is the send time of the last renewal that the leader accepted.
 	acknowledged atomic.Pointer[time.Time]
 }
 
+// age returns how long ago the last renewal that the leader accepted was sent.
+func (r *renewal) age() time.Duration { return time.Since(*r.acknowledged.Load()) }
+
+// pending reports whether a renewal is waiting to be sent, or for the leader's response.
+func (r *renewal) pending() bool { return r.queued.Load() || r.unanswered.Load() }
+
 // renewer keeps the sessions of active clients alive. In each round, it sends the leader one
-// request that renews the sessions of all connections that have received a request since the
-// previous round.
+// request that renews the sessions of all connections whose clients have been active since
+// the previous round.
 type renewer struct {
 	store Store
 	// wake starts a round. A round first waits for more connections to join it, and urgent ends
@@ -59,7 +67,7 @@ func (r *renewer) schedule(c *conn) {
 // confirm waits until the leader has accepted a renewal sent within the last quarter of the
 // session's timeout.
 func (r *renewer) confirm(c *conn) error {
-	recent := func() bool { return time.Since(*c.renewal.acknowledged.Load()) <= c.timeout/4 }
+	recent := func() bool { return c.renewal.age() <= c.timeout/4 }
 	if recent() {
 		return nil
 	}
@@ -117,6 +125,7 @@ func (r *renewer) run(ctx context.Context) {
 func (r *renewer) renew(ctx context.Context, round []*conn) bool {
 	refs := make([]znode.SessionRef, len(round))
 	for i, c := range round {
+		c.renewal.unanswered.Store(true)
 		c.renewal.queued.Store(false)
 		refs[i] = c.session
 	}
@@ -142,6 +151,7 @@ func (r *renewer) renew(ctx context.Context, round []*conn) bool {
 		} else {
 			c.renewal.acknowledged.Store(&sent)
 		}
+		c.renewal.unanswered.Store(false)
 	}
 	return true
 }

@@ -115,13 +115,6 @@ func (c *conn) confirmSession() error {
 	if err := c.server.renewer.confirm(c); err != nil {
 		return err
 	}
-	// The connection of a silent client is normally closed when its session expires. A server that
-	// is cut off from the leader never learns of the expiry, so the socket's deadline closes the
-	// connection there.
-	if at := *c.renewal.acknowledged.Load(); !at.Equal(c.deadlineBase) {
-		c.deadlineBase = at
-		c.socket.SetDeadline(at.Add(c.timeout + c.timeout/4))
-	}
 	return c.server.config.Store.Trusted()
 }
 
@@ -130,9 +123,8 @@ var errLeaderLate = errors.New("the leader did not answer within two thirds of t
 // callLeader runs request, which returns a zxid, and waits until this server's tree has reached
 // that zxid.
 //
-// It closes the connection after requestTimeout, before the session can expire. The session is at
-// risk because no pings are read during the wait. The client might not time out by itself, because
-// it can still receive notifications.
+// It closes the connection after requestTimeout, so that the client can try another server. The
+// client might not time out by itself, because it can still receive notifications.
 func (c *conn) callLeader(request func() (zxid int64, err error)) error {
 	if err := c.confirmSession(); err != nil {
 		return err

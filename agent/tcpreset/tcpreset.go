@@ -1,0 +1,18 @@
+// Package tcpreset ends TCP connections without delivering their buffered output.
+package tcpreset
+
+import "net"
+
+// Reset closes the TCP socket under conn's wrappers, and discards the output that the kernel has
+// not delivered yet. The peer gets a TCP reset. Unlike Close on a TLS connection, Reset never waits
+// for the peer. It does nothing if conn is not based on a TCP socket.
+//
+// The caller must still close conn, so that the wrappers release their resources.
+func Reset(conn net.Conn) {
+	switch c := conn.(type) {
+	case *net.TCPConn:
+		_, _ = c.SetLinger(0), c.Close()
+	case interface{ NetConn() net.Conn }:
+		Reset(c.NetConn())
+	}
+}
