@@ -264,7 +264,7 @@ func TestAliasesToOtherDomains(t *testing.T) {
 		{"sick.service.consul", "A", []string{alias, chain, v4}, nil},
 		{"sick.service.consul", "AAAA", []string{alias, chain, v6}, nil},
 		{"sick.service.consul", "ANY", []string{alias, chain, v4, v6}, nil},
-		{"sick.service.consul", "SRV", []string{"sick.service.consul. 10 IN SRV 1 1 0 api.example.com."}, []string{chain, v4, v6, `other.node.dc1.consul. 10 IN TXT "rack=r1"`}},
+		{"sick.service.consul", "SRV", []string{"sick.service.consul. 10 IN SRV 1 1 0 api.example.com."}, []string{chain, v4, `other.node.dc1.consul. 10 IN TXT "rack=r1"`}},
 		{"named.node.consul", "A", []string{"named.node.consul. 20 IN CNAME host.example.com.", "host.example.com. 60 IN A 192.0.2.2"}, nil},
 		{"onnode.service.consul", "A", []string{"onnode.service.consul. 10 IN CNAME named.node.consul.", "named.node.consul. 10 IN CNAME host.example.com.", "host.example.com. 10 IN A 192.0.2.2"}, nil},
 	} {

@@ -3,7 +3,7 @@
 //
 //	Client.Ask -> cache -> flight (shared by identical queries) -> exchange with a server
 //
-// An unresponsive server moves to the end of the list and is retried periodically, in
-// parallel with the others. An expired answer is served only if it cannot be refreshed
-// (RFC 8767).
+// The servers are always asked in their configured order, because they can have different views: a
+// public fallback denies the names that a company's server knows. An expired answer is served only
+// if it cannot be refreshed (RFC 8767).
 package recursor
