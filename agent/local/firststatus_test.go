@@ -19,7 +19,8 @@ import (
 func TestFirstStatus(t *testing.T) {
 	const passing, warning, critical = health.Passing, health.Warning, health.Critical
 	polled := &check.Definition{TCP: "db:80", Interval: time.Minute, Status: passing}
-	timed := &check.Definition{TTL: time.Hour, Status: passing}
+	timed := &check.Definition{ServiceID: "web", TTL: time.Hour, Status: passing}
+	script := &check.Definition{ScriptArgs: []string{"true"}, Interval: time.Minute, Status: passing}
 	remote := &check.Definition{AliasNode: "db", Status: passing}
 	healthy := &stateRecord{Status: warning, Output: "saved", Boot: "1", Heartbeat: true}
 	failure := &stateRecord{Status: critical, Output: "saved", Boot: "1", Heartbeat: true}
@@ -54,12 +55,22 @@ func TestFirstStatus(t *testing.T) {
 		"file: no data":                {evidence{def: polled, source: fromFile, listing: listed, row: row(warning)}, startStatus{warning, "listed", carried}},
 		"file: no data, and a failure": {evidence{def: polled, source: fromFile, listing: lapsed, row: row(warning)}, ended},
 
-		"TTL: a long stop":       {evidence{def: timed, saved: healthy, wasDown: true, listing: lapsed}, kept},
-		"TTL: a reboot":          {evidence{def: timed, saved: healthy, boot: "2"}, ended},
-		"TTL: expired":           {evidence{def: timed, source: fromFile, saved: expired}, ended},
-		"TTL: no report":         {evidence{def: timed}, startStatus{critical, "", declared}},
-		"TTL: a file, no report": {evidence{def: timed, source: fromFile}, startStatus{passing, "", declared}},
-		"TTL: a file, a reboot":  {evidence{def: timed, source: fromFile, saved: healthy, boot: "2"}, startStatus{passing, "", declared}},
+		"script: a reboot":          {evidence{def: script, source: fromFile, saved: healthy, boot: "2"}, startStatus{passing, "", undecided}},
+		"script: the node has left": {evidence{def: script, source: fromFile, saved: healthy, listing: lapsed}, startStatus{passing, "", declared}},
+		"script: new":               {evidence{def: script, source: fromFile, listing: hidden}, startStatus{passing, "", declared}},
+		"script: a quick restart":   {evidence{def: script, source: fromFile, saved: healthy, listing: hidden}, kept},
+		"script: a saved failure":   {evidence{def: script, source: fromFile, saved: failure, boot: "2"}, startStatus{critical, "saved", carried}},
+		"script: a listed failure":  {evidence{def: script, source: fromFile, listing: lapsed, row: row(critical)}, startStatus{critical, "listed", discarded}},
+		"script: from a client":     {evidence{def: script, saved: healthy, boot: "2"}, ended},
+
+		"TTL: a long stop":          {evidence{def: timed, saved: healthy, wasDown: true, listing: lapsed}, kept},
+		"TTL: a reboot":             {evidence{def: timed, saved: healthy, boot: "2"}, startStatus{critical, check.RebootedOutput, discarded}},
+		"TTL: the node's, a reboot": {evidence{def: &check.Definition{TTL: time.Hour}, saved: healthy, boot: "2"}, kept},
+		"TTL: no status, a reboot":  {evidence{def: &check.Definition{ServiceID: "web", TTL: time.Hour}, source: fromFile, saved: healthy, boot: "2"}, startStatus{critical, check.RebootedOutput, declared}},
+		"TTL: expired":              {evidence{def: timed, source: fromFile, saved: expired}, ended},
+		"TTL: no report":            {evidence{def: timed}, startStatus{critical, "", declared}},
+		"TTL: a file, no report":    {evidence{def: timed, source: fromFile}, startStatus{passing, "", declared}},
+		"TTL: a file, a reboot":     {evidence{def: timed, source: fromFile, saved: healthy, boot: "2"}, startStatus{passing, "", declared}},
 	} {
 		if got := firstStatus(c.evidence); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)

@@ -241,3 +241,17 @@ func TestCriticalChecksRunAfterARestart(t *testing.T) {
 		expect(t, "a failed check, and one without a result", h.listed(t), "c1=passing c2=passing")
 	})
 }
+
+// A script would fail if it ran before its application had started, and is not retried.
+func TestScriptWithADeclaredStatusIsNotRunEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, Config{EnableLocalScripts: true})
+		script := check.Definition{ID: "script", ScriptArgs: []string{"false"}, Interval: 100000 * time.Hour, Status: health.Passing}
+		if err := r.Load([]check.Registration{web("web-1", script), aliasOf("alias", "web-1")}, nil); err != nil {
+			t.Fatal(err)
+		}
+		defer running(r, newFakeCatalog())()
+		settle(time.Minute)
+		expect(t, "the checks", states(r), "alias=passing script=passing")
+	})
+}

@@ -21,8 +21,9 @@ func (c *localCheck) lacksResult() bool {
 
 // delaysAliases reports whether local alias checks must wait for this check's first result. If they
 // did not wait, they would copy this check's provisional status and publish it as a real result.
+// They do not wait for a first run that may be a whole interval away; see [assumesHealth].
 func (c *localCheck) delaysAliases() bool {
-	return c.isProvisional() && (c.basis == undecided || c.row.Status != health.Critical)
+	return c.isProvisional() && (c.basis == undecided || (c.row.Status != health.Critical && !assumesHealth(&c.def, c.source)))
 }
 
 // AwaitChecks waits until the checks of the selected instances have a meaningful status: either a

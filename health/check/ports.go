@@ -62,6 +62,10 @@ type portFollower struct {
 	// reopened is set if a change of the port suggests that the target has just restarted. If the
 	// next run fails, the check is retried sooner than its interval.
 	reopened bool
+	// closings counts the latest successful runs in a row after which the port has closed at once.
+	// closedWithRun is set if that count includes the last successful run.
+	closings      int
+	closedWithRun bool
 	// afterClose limits the rate of the extra runs that follow a closing of the port, and afterOpen
 	// those that follow an opening. The limits are separate for the sake of a target in a crash
 	// loop: the runs that would return it to discovery are used up first, so the runs that take it
@@ -173,6 +177,9 @@ func (p *poller) followPort() {
 	var limit *rate.Limiter
 	switch {
 	case change.Closed && !failed:
+		if f.isCausedByRun(time.Since(p.last)) {
+			return
+		}
 		limit = f.afterClose
 	// The port has opened. Run early only if the check's status shows its failures. While the
 	// thresholds still keep the check passing, a success could not improve the status, and a target
@@ -192,6 +199,25 @@ func (p *poller) followPort() {
 	}
 	f.reopened = f.reopened || change.Opened || f.mayMove
 	p.runWithin(wait)
+}
+
+// isCausedByRun counts a closing of the port, which came the given time after a successful run, and
+// reports whether that run has caused it. Many health endpoints are a shell loop around netcat,
+// which closes its port after each client. An early run would fail in the pause that follows.
+func (f *portFollower) isCausedByRun(after time.Duration) bool {
+	if f.closedWithRun || after >= ownCloseWindow {
+		return false
+	}
+	f.closings, f.closedWithRun = f.closings+1, true
+	return f.closings >= ownClosings
+}
+
+// succeeded notes a successful run. The caller must hold the poller's lock.
+func (f *portFollower) succeeded() {
+	if !f.closedWithRun {
+		f.closings = 0
+	}
+	f.closedWithRun = false
 }
 
 // retryReopened starts a period of quick retries if the check is critical after a port change that

@@ -210,6 +210,50 @@ func TestCheckFollowsItsPort(t *testing.T) {
 	}
 }
 
+func TestPortThatClosesAfterEachClient(t *testing.T) {
+	type step struct {
+		second float64
+		events string
+	}
+	learning := []step{{0.1, "down close"}, {1, "up open"}, {1.1, "down close"}, {2, "up open"}}
+	for name, c := range map[string]struct {
+		steps []step
+		want  string
+	}{
+		"the instance stays":                {nil, ""},
+		"a later closing is a crash":        {[]step{{5, "down close"}}, ", 5 critical"},
+		"the closing after the next run":    {[]step{{5, "close"}, {5.1, "down close"}}, ""},
+		"a run that has left the port open": {[]step{{5, "close"}, {6, "close"}, {6.1, "down close"}}, ", 6.1 critical"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := startPortStory(t, Definition{}, 1)
+			for _, step := range slices.Concat(learning, c.steps, []step{{25, ""}}) {
+				s.at(step.second, step.events)
+			}
+			if got, want := strings.Join(s.results().statuses, ", "), "0 passing, 0.1 critical, 1 passing"+c.want; got != want {
+				t.Errorf("%s: got %q, want %q", name, got, want)
+			}
+		})
+	}
+}
+
+// After a relapse, the successes must be an interval apart. A target that has then been stable for
+// long enough returns quickly again.
+func TestCrashLoopGetsNoQuickReturn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startPortStory(t, Definition{SuccessBeforePassing: 3}, 1)
+		for _, second := range []float64{10, 20, 6000} {
+			s.at(second, "down close")
+			s.at(second+1, "up open")
+		}
+		s.at(6010, "")
+		const want = "0 passing, 10 critical, 13 passing, 20 critical, 2021 passing, 6000 critical, 6003 passing"
+		if got := strings.Join(s.results().statuses, ", "); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 func TestCheckFollowsItsPortBeforeItsFirstRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startPortStory(t, Definition{}, 0)

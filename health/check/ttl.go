@@ -14,6 +14,9 @@ const (
 	ttlExpiredOutput = ttlExpired + " (last output before timeout follows): "
 )
 
+// RebootedOutput is the output of a TTL check whose last update the agent has discarded.
+const RebootedOutput = "The host has rebooted since the last report"
+
 // ttl is a TTL check. It becomes critical if there is no update in time.
 type ttl struct {
 	duration time.Duration

@@ -173,3 +173,10 @@ func TestCheckThatHasNotRun(t *testing.T) {
 		}
 	}
 }
+
+func TestRemedyNamesAReboot(t *testing.T) {
+	c := &Check{Check: health.Check{Type: check.TTL, Output: check.RebootedOutput}, Unreported: true}
+	if got := Of(c); !strings.Contains(got, "reboot") {
+		t.Errorf("got %q", got)
+	}
+}

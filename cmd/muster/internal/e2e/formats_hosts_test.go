@@ -147,7 +147,7 @@ func replaceBoot(t *testing.T, s *proctest.Config, id string) {
 }
 
 // openAfterReboot starts an agent on the TTL check results that [recordChecks] saved, as if the
-// host had rebooted since. The agent must restore only the failing result.
+// host had rebooted since. The agent must restore only the failing result and that of the node's check.
 func openAfterReboot(t *testing.T, folder string) {
 	if currentBoot() == "" {
 		t.Skip("this host has no boot ID")
@@ -155,9 +155,10 @@ func openAfterReboot(t *testing.T, folder string) {
 	s := unpackedSettings(t, filepath.Join(folder, "checks.tar.gz"), recordedClient, false)
 	replaceBoot(t, s, "an earlier boot")
 	p := launch(t, s, configuredChecks("876000h"))
-	for id, output := range map[string]string{"passes": "", "warns": "", "ttl": "", "fails": "said fail"} {
+	for id, output := range map[string]string{"passes": "", "ttl": "", "fails": "said fail"} {
 		if c := expectStatus(t, p, id, api.HealthCritical); !strings.Contains(c.Output, output) {
 			t.Errorf("check %s has the output %q, want %q", id, c.Output, output)
 		}
 	}
+	expectStatus(t, p, "warns", api.HealthWarning)
 }
