@@ -205,7 +205,7 @@ var agentKeys = []Key{
 	{Path: "gossip_lan.gossip_nodes", Type: Int, Usage: "number of members contacted in each gossip round", Range: positive},
 	{Path: "gossip_lan.probe_interval", Type: Duration, Usage: "interval between failure detection probes"},
 	{Path: "gossip_lan.probe_timeout", Type: Duration, Usage: "timeout of a probe"},
-	{Path: "gossip_lan.suspicion_mult", Type: Int, Usage: "scales how long an unresponsive member is suspected before it is declared failed. That time is this value, times the probe interval, times the logarithm of the cluster size", Range: positive},
+	{Path: "gossip_lan.suspicion_mult", Type: Int, Usage: "scales how long an unresponsive member is suspected before it is declared failed. That time is this value, times the probe interval, times the logarithm of the cluster size. If this value times the probe interval exceeds 4 s, the detection of a crashed agent, which takes a second by default, is delayed by the excess", Range: positive},
 	{Path: "gossip_lan.retransmit_mult", Type: Int, Usage: "number of retransmissions of a gossip message, as a multiple of the logarithm of the cluster size", Range: positive},
 
 	// Leaving the cluster on a signal.

@@ -44,7 +44,7 @@ type Timing struct {
 	ReclaimTime time.Duration
 	// RefusalGrace is how long a member may take to listen again after its connection broke, before
 	// a server reports it as crashed. The server dials the member at the start of that period,
-	// RefusalGap before its end, and at its end.
+	// RefusalGap before its end, and at its end. The default grows with the time of a suspicion.
 	RefusalGrace time.Duration
 	RefusalGap   time.Duration
 	// WatchInterval has no effect: servers send no pings besides memberlist's probes.
@@ -75,8 +75,7 @@ func (t Timing) withDefaults() Timing {
 		{&t.GossipInterval, &d.GossipInterval}, {&t.ProbeInterval, &d.ProbeInterval}, {&t.ProbeTimeout, &d.ProbeTimeout},
 		{&t.PushPullInterval, &d.PushPullInterval}, {&t.StreamTimeout, &d.StreamTimeout}, {&t.LeaveTimeout, &d.LeaveTimeout},
 		{&t.LeaveSettle, &d.LeaveSettle}, {&t.ReapInterval, &d.ReapInterval}, {&t.ReconnectInterval, &d.ReconnectInterval},
-		{&t.LeftTimeout, &d.LeftTimeout}, {&t.ReclaimTime, &d.ReclaimTime}, {&t.RefusalGrace, &d.RefusalGrace},
-		{&t.RefusalGap, &d.RefusalGap},
+		{&t.LeftTimeout, &d.LeftTimeout}, {&t.ReclaimTime, &d.ReclaimTime}, {&t.RefusalGap, &d.RefusalGap},
 	} {
 		if *pair[0] <= 0 {
 			*pair[0] = *pair[1]
@@ -90,7 +89,17 @@ func (t Timing) withDefaults() Timing {
 			*pair[0] = *pair[1]
 		}
 	}
+	// An operator who gives silent members more time wants the same for a crashed agent, which its
+	// supervisor may start again.
+	if t.RefusalGrace <= 0 {
+		t.RefusalGrace = d.RefusalGrace + max(0, t.leastSuspicion()-d.leastSuspicion())
+	}
 	return t
+}
+
+// leastSuspicion is how long a member is suspected in a pool of up to ten members.
+func (t Timing) leastSuspicion() time.Duration {
+	return time.Duration(t.SuspicionMult) * t.ProbeInterval
 }
 
 // failureTimeout is the time from an unanswered probe until memberlist declares the member dead, in
