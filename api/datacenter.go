@@ -63,7 +63,7 @@ func (c *call) reader(o mvcc.ReadOptions) Reader {
 	switch {
 	case c.route.caching == cacheNone || !c.h.Config.UseCache || !c.has("cached") || o.Past.Asked():
 	case !c.isRemote():
-		return fallbackReader{c.h.Store, c.control, &c.h.outage}
+		return c.despiteRateLimit(fallbackReader{c.h.Store, c.control, &c.h.outage})
 	case c.route.caching == cacheRefreshed && c.h.Remote != nil:
 		return remoteCache{c}
 	}

@@ -28,6 +28,25 @@ func (c *call) withFallback(from Reader, o mvcc.ReadOptions) Reader {
 	return fallbackReader{store: from, outage: &c.h.outage}
 }
 
+// despiteRateLimit wraps from, so that a read that a rate limit rejects gets its result from the
+// discovery cache. The result must be current, because the servers are not down.
+func (c *call) despiteRateLimit(from Reader) Reader {
+	if c.h.Cache == nil || c.control.revalidate {
+		return from
+	}
+	return readerFunc(func(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+		value, meta, err := from.Read(ctx, o, q)
+		if code := mvcc.CodeOf(err); o.Index > 0 || (code != mvcc.RetryElsewhere && code != mvcc.RetryLater) {
+			return value, meta, err
+		}
+		o.Mode = mvcc.Stale
+		if cached, cachedMeta, cacheErr := c.h.Cache.Read(ctx, o, q); cacheErr == nil && !cachedMeta.Cached {
+			return cached, cachedMeta, nil
+		}
+		return value, meta, err
+	})
+}
+
 // noteWrite ends a recorded leader outage if a write in the local datacenter has succeeded. During
 // an outage, reads skip the leader and may be stale, but the caller's next read must see this
 // write.

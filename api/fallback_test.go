@@ -108,6 +108,43 @@ func TestCachedFallsBack(t *testing.T) {
 	})
 }
 
+func TestCachedReadSurvivesARateLimit(t *testing.T) {
+	current, outdated := &outageStore{meta: mvcc.Meta{KnownLeader: true}}, &outageStore{meta: mvcc.Meta{Cached: true}}
+	for name, c := range map[string]struct {
+		refusal        mvcc.Code
+		cache          Reader
+		query, control string
+		want           int
+	}{
+		"the agent's limit":  {mvcc.RetryElsewhere, current, "?cached", "", 200},
+		"the servers' limit": {mvcc.RetryLater, current, "?cached&stale", "", 200},
+		"without ?cached":    {mvcc.RetryElsewhere, current, "", "", 429},
+		"on a server":        {mvcc.RetryElsewhere, nil, "?cached", "", 429},
+		"an outdated result": {mvcc.RetryElsewhere, outdated, "?cached", "", 429},
+		"must-revalidate":    {mvcc.RetryElsewhere, current, "?cached", "must-revalidate", 429},
+		"a blocking query":   {mvcc.RetryElsewhere, current, "?cached&index=7", "", 429},
+		"a denial":           {mvcc.Denied, current, "?cached", "", 403},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newCachingMocks().handler(t)
+			h.Store, h.Cache = refusingStore{code: c.refusal}, c.cache
+			if w := do(t, h, "GET /v1/health/service/web"+c.query, "", "Cache-Control", c.control); w.Code != c.want {
+				t.Errorf("got status %d, want %d: %s", w.Code, c.want, w.Body)
+			}
+		})
+	}
+}
+
+// refusingStore fails every read with one code.
+type refusingStore struct {
+	Store
+	code mvcc.Code
+}
+
+func (s refusingStore) Read(context.Context, mvcc.ReadOptions, any) (any, mvcc.Meta, error) {
+	return nil, mvcc.Meta{}, &mvcc.Error{Code: s.code}
+}
+
 func TestDefaultReadsFallBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newCachingMocks()
