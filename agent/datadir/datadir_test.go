@@ -111,6 +111,7 @@ func TestDataDirectoriesThatAreRefused(t *testing.T) {
 		{"Vault's", map[string]string{"vault.db": "x", "raft/raft.db": "x"}, "belongs to Vault"},
 		{"Nomad's", map[string]string{"client/state.db": "x", "alloc/": ""}, "belongs to Nomad"},
 		{"etcd's", map[string]string{"member/wal/0.wal": "x"}, "belongs to etcd"},
+		{"ZooKeeper's", map[string]string{"version-2/snapshot.0": "x", "myid": "1"}, `copy the znodes with "muster zookeeper import"`},
 		{"Consul's, a server", map[string]string{"raft/raft.db": "x", "node-id": uuidA}, "belongs to Consul"},
 		{"Consul's, another log", map[string]string{"raft/wal/": ""}, "belongs to Consul"},
 		{"emptied under a running agent", map[string]string{"serf/local.snapshot": "muster gossip 1 0"}, "was deleted or unmounted while Muster ran"},

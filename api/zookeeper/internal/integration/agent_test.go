@@ -154,3 +154,28 @@ func TestTokens(t *testing.T) {
 	c.call(digest("muster:"+secret), znode.AuthFailed)
 	c.wantClosed()
 }
+
+func TestProbesFailWhileAnImportRejectsClients(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t, agenttest.ZooKeeper())
+	probe := func(word string) string {
+		socket, err := net.Dial("tcp", a.ZooKeeperAddr())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer socket.Close()
+		io.WriteString(socket, word)
+		response, _ := io.ReadAll(socket)
+		return string(response)
+	}
+	for _, step := range []struct{ body, want string }{
+		{`{"Action": "begin", "Run": "a", "Position": 1}`, "imok null"},
+		{`{"Action": "abort", "Run": "a"}`, "imok rw"},
+		{`{"Action": "begin", "Run": "b", "Position": 1, "Root": "/app"}`, "imok rw"},
+	} {
+		a.Put(t, "/v1/zookeeper/import", step.body)
+		if got := probe("ruok") + " " + probe("isro"); got != step.want {
+			t.Errorf("after %s: got %q, want %q", step.body, got, step.want)
+		}
+	}
+}
