@@ -319,3 +319,24 @@ func TestAdvertisedClientURLs(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestOnlyServerListsTheAddressThatTheClientUsed(t *testing.T) {
+	ctx, a, _ := start(t)
+	for authority, want := range map[string]string{
+		"etcd:2379": "http://etcd:2379", "[2001:db8::1]:2379": "http://[2001:db8::1]:2379",
+		"upstream_group": "http://" + a.EtcdAddr(), "a:1,b:2": "http://" + a.EtcdAddr(),
+	} {
+		conn := must(grpc.NewClient(a.EtcdAddr(), grpc.WithAuthority(authority), grpc.WithTransportCredentials(insecure.NewCredentials())))
+		defer conn.Close()
+		if got := must(pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{})).Members[0].ClientURLs; fmt.Sprint(got) != "["+want+"]" {
+			t.Errorf("over gRPC at %s: got %q, want %s", authority, got, want)
+		}
+		request := must(http.NewRequestWithContext(ctx, http.MethodPost, "http://"+a.EtcdAddr()+"/v3/cluster/member/list", strings.NewReader("{}")))
+		request.Host, request.Close = authority, true
+		response := must(http.DefaultClient.Do(request))
+		defer response.Body.Close()
+		if got := string(must(io.ReadAll(response.Body))); !strings.Contains(got, `"clientURLs":["`+want+`"]`) {
+			t.Errorf("over JSON at %s: got %s, want %s", authority, got, want)
+		}
+	}
+}
