@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/muster-sd/muster/agent/incident"
 )
@@ -33,10 +34,24 @@ type environment struct {
 	localConfig, bindInterface, clientInterface string
 	image                                       image
 	restartSignal                               string
+	// names lists all variables, without their values, which can be secrets. It is empty outside the
+	// image.
+	names []string
 }
 
 func readEnvironment() environment {
-	return environment{os.Getenv(envLocalConfig), os.Getenv(envBindInterface), os.Getenv(envClientInterface), image(os.Getenv(envImageRoot)), os.Getenv(envRestartSignal)}
+	e := environment{
+		localConfig: os.Getenv(envLocalConfig), bindInterface: os.Getenv(envBindInterface), clientInterface: os.Getenv(envClientInterface),
+		image: image(os.Getenv(envImageRoot)), restartSignal: os.Getenv(envRestartSignal),
+	}
+	if e.image == "" {
+		return e
+	}
+	for _, variable := range os.Environ() {
+		name, _, _ := strings.Cut(variable, "=")
+		e.names = append(e.names, name)
+	}
+	return e
 }
 
 // interfaceSettings returns the bind_addr and client_addr settings that CONSUL_BIND_INTERFACE and

@@ -80,6 +80,7 @@ func load(s Sources, h host) (*Config, error) {
 	s.env.image.chooseAddress(r)
 	r.resolve()
 	s.env.applyRestartSignal(r)
+	s.env.noteReplacedImages(r)
 	if err := errs.err(); err != nil {
 		if r.text("data_dir") == "" && !r.out.Dev {
 			err = noDataDir{err}
