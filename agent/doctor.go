@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/internal/doctor"
@@ -18,8 +19,14 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 		// them, but take the TLS settings from the latest reload.
 		c := *p.config
 		c.TLS = p.reload.running.Load().TLS
+		provesKey, oldMembers := g.keyGate.Primary() != nil, []string(nil)
+		if provesKey && c.Server {
+			old := g.keyGate.OldMembers()
+			oldMembers = slices.Concat(old.Servers, old.Clients, old.Remote)
+			oldMembers = oldMembers[:min(len(oldMembers), doctor.MaxOldMembers)]
+		}
 		r := doctor.Report{
-			Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: n.certs.Expiring(), Exposed: c.Exposures(), Rejected: late.local.Rejections(),
+			Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: n.certs.Expiring(), Exposed: c.Exposures(provesKey, oldMembers), Rejected: late.local.Rejections(),
 			Saves: v.archives.Saves(), Cache: doctor.ReportCache(st.Cache().Status()), DockerServices: c.DockerServices,
 		}
 		registered, heaviest := late.local.MemoryUsage()

@@ -197,6 +197,8 @@ type Config struct {
 	// Information about how the configuration was loaded.
 	Files    []string // every file that was read, in order
 	Warnings []string // one sentence each, ready to be logged
+	// Notes describe consequences of the configuration that are no mistake, but can surprise.
+	Notes []string
 
 	warningKinds map[string]incident.Kind
 

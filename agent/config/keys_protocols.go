@@ -51,7 +51,7 @@ func portKeys(name, title, usualPort, tlsRemark string) []Key {
 		{Path: "addresses." + name, Type: String, Usage: title + " listen addresses; overrides `client_addr`"},
 		{Path: "limits." + name + "_max_conns_per_client", Type: Int, Range: natural, Reloadable: true, Usage: "maximum concurrent " + title + " connections per client address; 0 means unlimited"},
 		{Path: "tls." + name, Type: Object},
-		{Path: "tls." + name + ".enabled", Type: Bool, Usage: "require TLS on the " + title + " port" + tlsRemark},
+		{Path: "tls." + name + ".enabled", Type: Bool, Usage: "require TLS on the " + title + " port. By default, a port that other hosts can reach is [as strict as the HTTP API](../operations/encryption.md#etcd-zookeeper-and-xds)" + tlsRemark},
 		override("ca_file", String),
 		override("ca_path", String),
 		override("cert_file", String),

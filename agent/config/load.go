@@ -32,7 +32,7 @@ func validate(paths []string, format string, h host) (warnings []string, err err
 	if err != nil {
 		return nil, err
 	}
-	return c.Warnings, nil
+	return append(c.Warnings, c.Notes...), nil
 }
 
 func load(s Sources, h host) (*Config, error) {

@@ -36,6 +36,8 @@ type identity struct {
 	// belonged to, so that the agent never returns to a cluster that a recovery has replaced. It
 	// may be nil.
 	home atomic.Pointer[map[string]string]
+	// provesKey is set if this member has a key, and enforces encryption in both directions.
+	provesKey bool
 }
 
 // ownMeta is this member's metadata for memberlist, in both decoded and encoded form.
@@ -88,6 +90,9 @@ func (i *identity) withRequiredTags(tags map[string]string) map[string]string {
 	out := map[string]string{"role": RoleClient, "vsn": "2", "vsn_min": "2", "vsn_max": "3"}
 	maps.Copy(out, tags)
 	out["dc"], out["id"] = i.datacenter, i.id
+	if i.provesKey {
+		out[keyProofTag] = "1"
+	}
 	return out
 }
 

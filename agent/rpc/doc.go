@@ -9,7 +9,8 @@
 //	response  [status 1]                                       when accepted
 //	          [status 1][cluster ID 16][length 1][node ID]     when refused
 //
-// With TLS, this exchange follows the TLS handshake.
+// With TLS, this exchange follows the TLS handshake. In a second form, the hello and the acceptance
+// are each followed by a proof of the gossip key, of 32 bytes.
 //
 // A connection to the wrong server or cluster therefore fails with an error that names
 // both sides. An all-zero cluster ID means unknown, and matches any cluster.

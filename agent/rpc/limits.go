@@ -21,6 +21,9 @@ const (
 	// DialTimeout is the default time limit of a dial, including name resolution and the handshake.
 	DialTimeout = 10 * time.Second
 
+	// outsiderTime is how long a connection stays open if its dialer may only ask for the status.
+	outsiderTime = 5 * time.Second
+
 	// handshakeRoundTrips is how many round trips follow the opening of a connection: one for TLS,
 	// and one for the hello.
 	handshakeRoundTrips = 2

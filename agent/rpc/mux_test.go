@@ -332,7 +332,7 @@ func TestSlowHellos(t *testing.T) {
 		}
 		synctest.Wait()
 		conn := listener.dial()
-		if err := exchangeHello(conn, hello{protocol: ProtocolRaft, form: FormPlain, cluster: blue, target: "a"}, time.Now().Add(time.Second)); err != nil {
+		if err := exchangeHello(conn, hello{protocol: ProtocolRaft, form: FormPlain, cluster: blue, target: "a"}); err != nil {
 			t.Errorf("after the slow ones were gone: %v", err)
 		}
 		echo(t, m, conn)
@@ -370,7 +370,7 @@ func TestStalledAddressLeavesRoomForOthers(t *testing.T) {
 			go func() { _, _ = io.Copy(io.Discard, stalled) }()
 		}
 		h := hello{protocol: ProtocolRaft, form: FormPlain, cluster: blue, target: "a"}
-		if err := exchangeHello(dial(2), h, time.Now().Add(time.Second)); err != nil {
+		if err := exchangeHello(dial(2), h); err != nil {
 			t.Errorf("another address was refused: %v", err)
 		}
 	})
@@ -385,12 +385,12 @@ func TestNobodyAccepts(t *testing.T) {
 		go func() { ended <- m.Run(ctx) }()
 		h := hello{protocol: ProtocolRaft, form: FormPlain, target: "a"}
 		for range AcceptBacklog {
-			if err := exchangeHello(listener.dial(), h, time.Now().Add(time.Second)); err != nil {
+			if err := exchangeHello(listener.dial(), h); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
 		}
-		if err := exchangeHello(listener.dial(), h, time.Now().Add(time.Second)); !errors.Is(err, &Refusal{Status: StatusBusy}) {
+		if err := exchangeHello(listener.dial(), h); !errors.Is(err, &Refusal{Status: StatusBusy}) {
 			t.Errorf("a connection above the backlog: %v", err)
 		}
 		cancel()
@@ -403,7 +403,8 @@ func TestNobodyAccepts(t *testing.T) {
 func FuzzReadHello(f *testing.F) {
 	f.Add(hello{protocol: ProtocolRaft, form: FormPlain, cluster: blue, target: "a"}.append(nil))
 	f.Add(hello{protocol: 9, form: FormPlain, target: strings.Repeat("x", 255)}.append(nil))
-	f.Add([]byte{1, 2})
+	f.Add(hello{protocol: ProtocolCalls, form: formKeyed, target: "a", proof: keyProof{1, 2}}.append(nil))
+	f.Add([]byte{1, 3})
 	f.Add(append([]byte{1, 1}, make([]byte, 17)...))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r := bytes.NewReader(data)
@@ -411,7 +412,7 @@ func FuzzReadHello(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if h.form != FormPlain || h.target == "" {
+		if (h.form != FormPlain && h.form != formKeyed) || h.target == "" {
 			t.Fatalf("accepted %+v", h)
 		}
 		if used := data[:len(data)-r.Len()]; !bytes.Equal(h.append(nil), used) {

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"log/slog"
 	"net"
@@ -17,7 +18,7 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// A dialer that uses TLS gets StatusNoTLS from a server without a certificate. It gets the same
+// A dialer that verifies servers gets StatusNoTLS from a server without a certificate. It gets the same
 // from a server of the first release, which mistakes the TLS handshake for a hello in an unknown
 // format.
 func TestServersWithoutTLS(t *testing.T) {
@@ -38,7 +39,7 @@ func TestServersWithoutTLS(t *testing.T) {
 	for name, address := range map[string]string{"now": serve(t, blue).cfg.Listener.Addr().String(), "the first release": old.Addr().String()} {
 		d := Dialer{
 			ID: "b", Cluster: cluster(blue), Resolve: func(string) (string, error) { return address, nil },
-			TLS: func() *tls.Config { return &tls.Config{InsecureSkipVerify: true} },
+			TLS: func() *tls.Config { return &tls.Config{ServerName: "a", RootCAs: x509.NewCertPool()} },
 		}
 		_, err := d.Dial(ProtocolRaft, "a", 0)
 		if !errors.Is(err, &Refusal{Status: StatusNoTLS}) || !strings.Contains(err.Error(), "the server has no TLS certificate (cert_file)") {

@@ -9,10 +9,18 @@ import "net"
 //
 // The caller must still close conn, so that the wrappers release their resources.
 func Reset(conn net.Conn) {
+	if socket := Socket(conn); socket != nil {
+		_, _ = socket.SetLinger(0), socket.Close()
+	}
+}
+
+// Socket returns the TCP socket under conn's wrappers, or nil if there is none.
+func Socket(conn net.Conn) *net.TCPConn {
 	switch c := conn.(type) {
 	case *net.TCPConn:
-		_, _ = c.SetLinger(0), c.Close()
+		return c
 	case interface{ NetConn() net.Conn }:
-		Reset(c.NetConn())
+		return Socket(c.NetConn())
 	}
+	return nil
 }

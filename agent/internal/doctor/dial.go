@@ -25,6 +25,7 @@ var dialFaults = []struct {
 	{"cluster", isOneOf(&rpc.Refusal{Status: rpc.StatusWrongCluster}), otherCluster},
 	{"target", isOneOf(&rpc.Refusal{Status: rpc.StatusWrongTarget}), otherServer},
 	{"tls", isOneOf(&rpc.Refusal{Status: rpc.StatusNoTLS}, &rpc.Refusal{Status: rpc.StatusTLSOnly}), tlsMismatch},
+	{"key", isOneOf(&rpc.Refusal{Status: rpc.StatusNoKey}), otherKey},
 	{"expired", isExpiry, expired},
 	{"untrusted", hasType[x509.UnknownAuthorityError], untrusted},
 	{"name", hasType[x509.HostnameError], wrongName},

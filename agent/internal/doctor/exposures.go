@@ -6,11 +6,15 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 // GossipExposure is the kind code for a gossip port that accepts unencrypted traffic. Unlike the
 // other unprotected ports, it cannot be detected from the configuration alone.
 const GossipExposure = "gossip-unencrypted"
+
+// MaxOldMembers limits the names in the field Members of an exposure.
+const MaxOldMembers = 10
 
 // exposure declares a kind of finding about an unprotected port. The remedy in k must be safe for a
 // running cluster, so it differs from the advice that an agent logs when it starts.
@@ -27,7 +31,7 @@ var exposureKinds = []*kind{
 	exposure(kind{code: GossipExposure, grantsAccess: true, legacyText: "join the gossip pool", title: "Any client that can reach the gossip port can join the pool, because gossip encryption is not enforced.",
 		fix: "An agent that is restarted with only a key cannot rejoin. Generate one key, and enable it in " + gossipRounds + " " + oneAtATime, command: "muster keygen"}),
 	exposure(kind{code: "server-port-open", grantsAccess: true, legacyText: "impersonate an agent", title: "Any client that can reach the server port can impersonate an agent.",
-		fix: "Enable mutual TLS in " + tlsRounds, command: newCACommand}),
+		fix: "Gossip encryption also closes this port. Alternatively, enable mutual TLS in " + tlsRounds, command: newCACommand}),
 	exposure(kind{code: "auto-encrypt-open", grantsAccess: true, legacyText: "(auto_encrypt.allow_tls)", title: "Any client that can reach the server port can obtain a client agent's certificate.",
 		fix: aclRounds + " " + oneAtATime, command: validateCommand}),
 	exposure(kind{code: "http-open", grantsAccess: true, legacyText: "to allow only local clients", title: "Any client that can reach the HTTP port can read and change all data.",
@@ -58,6 +62,20 @@ func (f *findings) checkExposures(r Report) {
 			continue
 		}
 		k := exposureKinds[i]
-		f.relate(api.Finding{Kind: k.code, Node: r.Node, Summary: fmt.Sprintf("On %s, %s.", r.Node, e.Problem), Fix: k.fix, Command: k.command}, relation{terse: true})
+		found := api.Finding{Kind: k.code, Node: r.Node, Summary: fmt.Sprintf("On %s, %s.", r.Node, e.Problem), Fix: k.fix, Command: k.command}
+		if len(e.Members) > 0 {
+			found.Fix, found.Command = f.oldMembersFix(e.Members), "muster members"
+		}
+		f.relate(found, relation{terse: true})
 	}
+}
+
+// oldMembersFix returns the remedy for a server port that is open because of the named members.
+func (f *findings) oldMembersFix(names []string) string {
+	fix := "The port closes once every member proves the gossip key. "
+	if names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !f.mayRead(acl.Node, name) }); len(names) > 0 {
+		slices.Sort(names)
+		fix += "These members do not prove it: " + strings.Join(names, ", ") + ". "
+	}
+	return fix + `Upgrade such members, and give them encrypt_verify_incoming and encrypt_verify_outgoing. Remove those that are gone with "muster force-leave".`
 }

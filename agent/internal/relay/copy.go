@@ -23,7 +23,7 @@ var errServerReset = errors.New("the server has reset the connection")
 // client receives that output, the client relies on its locks, although its session may expire.
 type pair struct {
 	client   net.Conn
-	server   *net.TCPConn
+	server   net.Conn
 	upstream *upstream
 	// halfClosed is set when the client has finished sending.
 	halfClosed atomic.Bool
@@ -41,7 +41,9 @@ func (p *pair) sendRequests(ctx context.Context) {
 		// Pass on the half-close, but keep copying the response. A client such as "echo ruok | nc"
 		// closes its sending side, and then waits for the response.
 		p.halfClosed.Store(err == nil)
-		_ = p.server.CloseWrite()
+		if half, ok := p.server.(interface{ CloseWrite() error }); ok {
+			_ = half.CloseWrite()
+		}
 		backoff.Sleep(ctx, drainTimeout)
 	}
 	_, _ = p.client.Close(), p.server.Close()
@@ -84,7 +86,11 @@ func (p *pair) writeClient(b []byte) (written int, _ error) {
 // longer has a peer. The socket also loses its peer when both sides have finished sending, so
 // serverReset returns false after the client's half-close.
 func (p *pair) serverReset() (reset bool) {
-	if raw, err := p.server.SyscallConn(); err == nil {
+	socket := tcpreset.Socket(p.server)
+	if socket == nil {
+		return false
+	}
+	if raw, err := socket.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { reset = !hasPeer(syscall.Getpeername, fd) })
 	}
 	return reset && !p.halfClosed.Load()

@@ -26,8 +26,8 @@ func TestAdvertisedListener(t *testing.T) {
 		{[]string{"172.17.0.1:1", "10.0.0.1:1", "[::1]:1"}, "10.0.0.2", "10.0.0.1:1"},
 	} {
 		server := gossip.Member{Addr: netip.MustParseAddr("10.0.0.1"), Tags: map[string]string{}}
-		Advertise(server, "etcd", c.addrs, true)
-		if got := Advertised(server, "etcd", netip.MustParseAddr(c.from)); got != (Listener{c.want, c.want != ""}) {
+		Advertise(server, "etcd", c.addrs, true, true)
+		if got := Advertised(server, "etcd", netip.MustParseAddr(c.from)); got != (Listener{c.want, c.want != "", c.want != ""}) {
 			t.Errorf("%v from %s: got %v, want %q", c.addrs, c.from, got, c.want)
 		}
 	}

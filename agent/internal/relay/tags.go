@@ -13,11 +13,17 @@ type Listener struct {
 	// Addr is host:port, or empty if the server has no reachable listener.
 	Addr string
 	TLS  bool
+	// PlaintextRelay is set if the listener requires TLS only because the server's HTTP API does.
+	PlaintextRelay bool
 }
+
+// TakesPlaintext reports whether the server accepts the plaintext connections that client agents
+// relay through its server port.
+func (l Listener) TakesPlaintext() bool { return l.Addr != "" && (!l.TLS || l.PlaintextRelay) }
 
 // Advertise adds one of a server's listen addresses to its gossip tags. It prefers the server's
 // advertised address, and then any other that is not a loopback address.
-func Advertise(self gossip.Member, protocol string, addrs []string, tls bool) {
+func Advertise(self gossip.Member, protocol string, addrs []string, tls, plaintextRelay bool) {
 	var best netip.AddrPort
 	for _, text := range addrs {
 		at, err := netip.ParseAddrPort(text)
@@ -38,6 +44,9 @@ func Advertise(self gossip.Member, protocol string, addrs []string, tls bool) {
 	if tls {
 		self.Tags[protocol+tlsSuffix] = "1"
 	}
+	if plaintextRelay {
+		self.Tags[protocol+gossip.PlaintextRelayTag] = "1"
+	}
 }
 
 // Advertised returns a server's listener as seen by the agent with the advertised address from.
@@ -47,5 +56,5 @@ func Advertised(server gossip.Member, protocol string, from netip.Addr) Listener
 	if err != nil || (at.Addr().IsLoopback() && !server.Addr.IsLoopback() && server.Addr != from) {
 		return Listener{}
 	}
-	return Listener{Addr: at.String(), TLS: server.Tags[protocol+tlsSuffix] == "1"}
+	return Listener{Addr: at.String(), TLS: server.Tags[protocol+tlsSuffix] == "1", PlaintextRelay: server.Tags[protocol+gossip.PlaintextRelayTag] == "1"}
 }

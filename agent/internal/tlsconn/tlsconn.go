@@ -83,9 +83,11 @@ func (t *Tracker[S]) Run(ctx context.Context, current func() S, logger *slog.Log
 			return
 		case <-tick.C:
 		}
+		log := logger.Warn // only once, because one change can affect thousands of connections
 		for conn, c := range t.outdated(current) {
 			if err := c.check(c.settings); err != nil {
-				logger.Warn("closing a connection that the new TLS settings reject", "from", conn.RemoteAddr(), "reason", err)
+				log("closing a connection that the new security settings reject", "from", conn.RemoteAddr(), "reason", err)
+				log = logger.Debug
 				t.Remove(conn)
 				time.AfterFunc(gracePeriod, func() { _ = conn.Close() })
 			}

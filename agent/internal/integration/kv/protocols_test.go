@@ -155,6 +155,24 @@ func TestProtocolRelayFailover(t *testing.T) {
 	}
 }
 
+// With a gossip key, a relayed connection reaches the server at its encrypted server port.
+func TestProtocolRelayUsesTheServerPort(t *testing.T) {
+	t.Parallel()
+	c := agenttest.StartCluster(t, 1, 1, agenttest.Etcd(), agenttest.ZooKeeper(), agenttest.HCL(`encrypt = "cg8StVXbQJ0gPvMd9o7yrg=="`))
+	c.Eventually("an etcd write through the relay", func() error { return gatewayPut(c.Clients[0], nil, "") })
+	conn, err := net.Dial("tcp", c.Clients[0].ZooKeeperAddr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Fprint(conn, "conf")
+	_ = conn.(*net.TCPConn).CloseWrite()
+	_, port, _ := net.SplitHostPort(c.Servers[0].ZooKeeperAddr())
+	if got, _ := io.ReadAll(conn); !strings.HasPrefix(string(got), "clientPort=") || strings.Contains(string(got), "clientPort="+port+"\n") {
+		t.Errorf("got %q, want a port other than %s", got, port)
+	}
+}
+
 func TestProtocolRestoreAndOutage(t *testing.T) { agenttest.Virtual(t, testProtocolRestoreAndOutage) }
 
 func testProtocolRestoreAndOutage(t *testing.T) {
