@@ -23,6 +23,7 @@ func TestWebPages(t *testing.T) {
 		{"a client that posts", "POST /v1/acl/login", direct, nil, false},
 		{"a client by a name of its own", "PUT /v1/kv/a", "host.docker.internal:8500", nil, false},
 		{"a client by a public name", "PUT /v1/kv/a", "agent.example.com:8500", []string{"User-Agent", "Go-http-client/1.1"}, false},
+		{"Node.js by a public name", "GET /v1/kv/a", "agent.example.com:8500", []string{"Accept-Language", "*", "Sec-Fetch-Mode", "cors"}, false},
 		{"curl with a page's content type", "POST /v1/query", direct, []string{"Content-Type", "application/x-www-form-urlencoded"}, false},
 		{"a person with a browser", "GET /v1/kv/a", "localhost:8500", []string{"User-Agent", page}, false},
 		{"by the name of the machine", "GET /v1/kv/a", "box:8500", []string{"User-Agent", page}, false},
@@ -34,6 +35,8 @@ func TestWebPages(t *testing.T) {
 		{"a form of another site in an old browser", "POST /v1/operator/raft/transfer-leader", direct, []string{"Origin", "http://evil.example.com"}, true},
 		{"a site whose name leads here", "GET /v1/kv/?recurse", "evil.example.com:8500", []string{"User-Agent", page}, true},
 		{"the same without a name of its browser", "GET /v1/kv/?recurse", "evil.example.com:8500", []string{"Referer", "http://evil.example.com:8500/"}, true},
+		{"the same without a Referer either", "GET /v1/kv/?recurse", "evil.example.com:8500", []string{"User-Agent", "app", "Accept-Language", "en"}, true},
+		{"the same with an empty language", "GET /v1/kv/?recurse", "evil.example.com:8500", []string{"Accept-Language", ""}, true},
 		{"its writes", "PUT /v1/agent/service/register", "evil.github.io:8500", []string{"Origin", "http://evil.github.io:8500"}, true},
 	} {
 		m := newMocks()

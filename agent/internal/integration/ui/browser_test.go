@@ -46,6 +46,7 @@ func openBrowser(t *testing.T) *browser {
 	}
 	args := []string{"--headless", "--remote-debugging-pipe", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
 		"--disable-background-networking", "--disable-component-update", "--user-data-dir=" + t.TempDir()} // contact only the agent
+	args = append(args, "--host-resolver-rules=MAP "+reboundName+" 127.0.0.1", "--no-proxy-server")
 	if os.Getuid() == 0 {
 		args = append(args, "--no-sandbox") // Chromium does not start without it as root
 	}
@@ -182,7 +183,7 @@ const one = (s, t) => all(s, t)[0];`
 
 // evaluate returns the DevTools parameters for evaluating a JavaScript expression in the page.
 func evaluate(expression string) map[string]any {
-	return map[string]any{"expression": "(() => {" + helpers + "return " + expression + "})()", "returnByValue": true, "userGesture": true}
+	return map[string]any{"expression": "(() => {" + helpers + "return " + expression + "})()", "returnByValue": true, "userGesture": true, "awaitPromise": true}
 }
 
 // eval returns the value of an expression in the page.

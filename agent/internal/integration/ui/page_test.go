@@ -56,6 +56,7 @@ func TestPage(t *testing.T) {
 	b.run(t, "unsynced host", func(t *testing.T) { readUnsynced(t, b) })
 	b.run(t, "no false alarm", func(t *testing.T) { raiseNoAlarm(t, b) })
 	b.run(t, "incident", func(t *testing.T) { readIncident(t, b) })
+	b.run(t, "DNS rebinding", func(t *testing.T) { hideHeaders(t, b) })
 }
 
 func proxyTo(a *agenttest.Agent) http.Handler {
