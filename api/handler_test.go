@@ -236,6 +236,10 @@ func TestRequestsAreLogged(t *testing.T) {
 	h.Logger = slog.New(slog.NewJSONHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	for target, want := range map[string]string{
 		"/v1/kv/a?raw":                        "/v1/kv/a?raw",
+		"/v1/acl/info/secret":                 "/v1/acl/info/<hidden>",
+		"/v1/acl/clone/secret?token=secret":   "/v1/acl/clone/<hidden>?token=<hidden>",
+		"/v1/acl/d%65stroy/secret":            "/v1/acl/destroy/<hidden>",
+		"/v1/kv/acl/info/a":                   "/v1/kv/acl/info/a",
 		"/v1/kv/a?token=secret&raw":           "/v1/kv/a?token=<hidden>&raw",
 		"/v1/kv/a?t%6fken=secret&token=other": "/v1/kv/a?token=<hidden>&token=<hidden>",
 		"/v1/kv/a%2Fb?x=%zz&token=secret":     "/v1/kv/a%2Fb?x=%zz&token=<hidden>",

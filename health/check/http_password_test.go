@@ -2,7 +2,10 @@ package check
 
 import (
 	"context"
+	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -95,4 +98,45 @@ func FuzzURLPassword(f *testing.F) {
 		}
 		hidePassword(password)
 	})
+}
+
+func TestURLCredentialsAreNeverShown(t *testing.T) {
+	for target, want := range map[string]string{
+		"http://host/?full=1&api_key=QQ":    `"http://host/?full=1&api_key=xxxxx"`,
+		"http://host/?Token=Q&token=QQ&a=b": `"http://host/?Token=xxxxx&token=xxxxx&a=b"`,
+		`http://host/?sig=Q"Q`:              `"http://host/?sig=xxxxx"`,
+		"http://host/?t%6fken=Q":            `"http://host/?t%6fken=xxxxx"`,
+		"http://host/?keys=all&token=":      `"http://host/?keys=all&token="`,
+		"http://QQ@host/":                   `"http://xxxxx@host/"`,
+		"http://QQ:@host/":                  `"http://xxxxx@host/"`,
+		"http://user:Q@host/?secret=Q":      `"http://user:***@host/?secret=xxxxx"`,
+		"http://host:x/?token=QQ":           `invalid port ":x"`,
+		"http://QQ@host:x/":                 `invalid port ":x"`,
+		"host/?token=QQ":                    "",
+	} {
+		d := Definition{HTTP: target, Interval: MinInterval}
+		_, fault := d.TargetFault()
+		if output := failedOutput(t, d); strings.Contains(output+fault, "Q") || !strings.Contains(output, want) {
+			t.Errorf("%s has the output %s and the fault %q, want %s", target, output, fault, want)
+		}
+	}
+}
+
+func TestURLCredentialsAreHiddenInResponses(t *testing.T) {
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if user, _, _ := r.BasicAuth(); user != "QQ" || r.FormValue("token") != "Q7" {
+			t.Errorf("the target got %s from %q", r.URL, user)
+		}
+		if r.URL.Path == "/moved" {
+			http.Redirect(w, r, "ftp://host/?signature=QQ", http.StatusFound)
+		}
+		fmt.Fprint(w, "no page at ", r.URL)
+	}))
+	defer site.Close()
+	for path, want := range map[string]string{"/": "200 OK Output: no page at /?token=xxxxx&full=1", "/moved": "signature=xxxxx"} {
+		d := Definition{HTTP: "http://QQ@" + site.Listener.Addr().String() + path + "?token=Q7&full=1"}
+		if _, output := run(t, newHTTPChecker(&d, nil, DefaultOutputMaxSize), plenty); strings.Contains(output, "Q") || !strings.Contains(output, want) {
+			t.Errorf("%s has the output %s, want %s", path, output, want)
+		}
+	}
 }

@@ -122,11 +122,11 @@ func bracketHost(text string) string {
 	return scheme + "://" + rest[:start] + "[" + rest[start:colon] + "]" + rest[colon:]
 }
 
-// urlFault says why no HTTP check can request a URL, or returns "". It quotes no part of a password.
+// urlFault says why no HTTP check can request a URL, or returns "". It quotes no credential.
 func urlFault(text string) string {
 	fault := quotingURLFault(text)
-	shown, found := hidePassword(text)
-	if fault == "" || !found {
+	shown, _ := hidePassword(hideCredentials(text, text))
+	if fault == "" || shown == text {
 		return fault
 	}
 	return cmp.Or(quotingURLFault(shown), "is not a valid URL: percent-encode the special characters in its password, such as %2F for /")
