@@ -33,7 +33,7 @@ func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.S
 		options.CurrentTLS = n.certs.Checks
 	}
 	guard := &sharednode.Guard{
-		Address: c.AdvertiseAddr, Listeners: listenAddrs(c), Servers: g.pool.Servers, Interfaces: net.InterfaceAddrs,
+		Address: c.AdvertiseAddr, Listeners: listenAddrs(c), Interfaces: net.InterfaceAddrs,
 		Allowed: func() []netip.Prefix { return p.reload.running.Load().SharedCheckNetworks },
 	}
 	options.Permit = guard.Permit

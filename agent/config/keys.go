@@ -139,7 +139,7 @@ var agentKeys = []Key{
 	{Path: "bootstrap", Type: Bool, Flag: "bootstrap", Usage: "allow this server to elect itself leader"},
 	{Path: "bootstrap_expect", Type: Int, Range: natural, Flag: "bootstrap-expect", Usage: "`number` of servers to wait for before the first election"},
 	{Path: "shared_node", Type: String, Flag: "shared-node", Usage: "`name` of a shared node, which is a catalog node that several servers manage together. Services that are registered over HTTP at this server then belong to the shared node instead of the server's own node", Reloadable: true},
-	{Path: "shared_node_check_cidrs", Type: Strings, Usage: "CIDR blocks that the health checks of services on the shared node (see `shared_node`) may connect to. By default, they may connect to any address except loopback, link-local and cloud metadata addresses. They may never send requests to a port of a Muster server", Reloadable: true},
+	{Path: "shared_node_check_cidrs", Type: Strings, Usage: "CIDR blocks that the health checks of services on the shared node (see `shared_node`) may connect to. By default, they may connect to any address except loopback, link-local and cloud metadata addresses. They cannot use the API of a Muster agent, except for its status and readiness endpoints", Reloadable: true},
 	{Path: "data_dir", Type: String, Flag: "data-dir", Usage: "`directory` in which the agent stores its state"},
 	{Path: "pid_file", Type: String, Flag: "pid-file", Usage: "`file` to write the process ID to"},
 	{Path: "protocol", Type: Int, Range: &Range{2, 3}, Flag: "protocol", Usage: "agent protocol `version`", Support: Ignored},

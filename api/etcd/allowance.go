@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health/check"
 )
 
 // allowance limits the bytes that an unauthenticated gRPC connection may send while it has calls
@@ -35,7 +38,10 @@ func (a *allowance) spend(n int) error {
 
 // admitCall updates the connection's [allowance] for a new call. gRPC runs it when the call's
 // headers arrive, before the call's messages are read.
-func (s *server) admitCall(ctx context.Context, _ *tap.Info) (context.Context, error) {
+func (s *server) admitCall(ctx context.Context, call *tap.Info) (context.Context, error) {
+	if len(call.Header.Get(check.SharedHeader)) > 0 { // over TLS, an HTTP check can make a gRPC call
+		return nil, status.Error(codes.PermissionDenied, check.SharedRefusal)
+	}
 	a := &clientOf(ctx).allowance
 	if a.authenticated.Load() || s.authenticated(ctx) {
 		a.authenticated.Store(true)

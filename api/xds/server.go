@@ -13,8 +13,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/tap"
 
 	"github.com/muster-sd/muster/api/internal/bounded"
+	"github.com/muster-sd/muster/health/check"
 )
 
 // Server is an xDS server.
@@ -41,6 +43,7 @@ func (s *Server) Streams() int { return int(s.streams.Load()) }
 // TLS, pass listeners that complete the TLS handshake themselves.
 func (s *Server) Serve(ctx context.Context, listeners []net.Listener) error {
 	rpc := grpc.NewServer(
+		grpc.InTapHandle(refuseSharedChecks),
 		grpc.MaxRecvMsgSize(maxRequestBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.MaxConcurrentStreams(maxStreams),
@@ -144,4 +147,13 @@ func (c closingConn) Close() error {
 	c.release()
 	c.client.Closed()
 	return c.Conn.Close()
+}
+
+// refuseSharedChecks rejects the calls of a shared node's HTTP checks. Over TLS, such a check uses
+// HTTP/2, and can therefore make a gRPC call.
+func refuseSharedChecks(ctx context.Context, call *tap.Info) (context.Context, error) {
+	if len(call.Header.Get(check.SharedHeader)) > 0 {
+		return nil, status.Error(codes.PermissionDenied, check.SharedRefusal)
+	}
+	return ctx, nil
 }

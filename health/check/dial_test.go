@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -119,6 +121,39 @@ func TestPermitSeesHostHeaderThatProxyDials(t *testing.T) {
 		}}, plenty)
 		if refused != c.refused || dialed != (c.refused == "") {
 			t.Errorf("%+v: refused %q, dialed: %t", c, refused, dialed)
+		}
+	}
+}
+
+func TestSharedChecksMarkEveryRequest(t *testing.T) {
+	requests := make(chan http.Header, 2)
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if requests <- r.Header; r.URL.Path == "/" {
+			http.Redirect(w, r, "/next", http.StatusFound)
+		}
+	}))
+	defer site.Close()
+	shared := Options{Permit: func(Destination) error { return nil }}
+	d := Definition{HTTP: site.URL, Interval: MinInterval}
+	Once(t.Context(), d, Options{})
+	if first, second := <-requests, <-requests; FromSharedNode(first) || FromSharedNode(second) {
+		t.Errorf("an agent's own check sent %v and %v", first, second)
+	}
+
+	d.Header = map[string][]string{strings.ToLower(SharedHeader): {""}, "Connection": {"Upgrade"}}
+	Once(t.Context(), d, shared)
+	if first, second := <-requests, <-requests; !FromSharedNode(first) || !FromSharedNode(second) || first.Get("Connection") != "Upgrade" {
+		t.Errorf("a shared check sent %v and %v", first, second)
+	}
+
+	for _, d := range []Definition{
+		{Header: map[string][]string{"connection": {"close, x-muster-shared-check"}}},
+		{Header: map[string][]string{"Proxy-Connection": {SharedHeader}}},
+		{Method: http.MethodConnect},
+	} {
+		d.HTTP, d.Interval = site.URL+"/next", MinInterval
+		if status := Once(t.Context(), d, shared); status != health.Critical || len(requests) > 0 {
+			t.Fatalf("%s %v could evade the mark, but is %s", d.Method, d.Header, status)
 		}
 	}
 }

@@ -6,11 +6,9 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/health/check"
 )
 
@@ -33,12 +31,12 @@ func prefixes(texts ...string) (list []netip.Prefix) {
 // Guard keeps shared checks from connecting to addresses that only a server should reach, which
 // prevents server-side request forgery. The servers run these checks, but anyone who may register
 // an instance chooses a check's request, and can read the response in the check's output.
+//
+// Guard does not know the ports of other agents. Their APIs refuse [check.SharedHeader] instead.
 type Guard struct {
 	// Address is this server's advertised address, and Listeners are the addresses of all its ports.
 	Address   netip.Addr
 	Listeners []netip.AddrPort
-	// Servers returns the servers of this datacenter, including this one.
-	Servers func() []gossip.Member
 	// Allowed returns the current value of the setting shared_node_check_cidrs.
 	Allowed func() []netip.Prefix
 	// Interfaces returns the addresses of this host, like [net.InterfaceAddrs].
@@ -59,7 +57,7 @@ func (g *Guard) Permit(to check.Destination) error {
 		return errors.New("shared_node_check_cidrs is set, so shared checks may not use a name that only the HTTP proxy can resolve")
 	case !ip.IsValid():
 		return nil
-	case !to.ConnectOnly && (g.listensAt(ip, to.Addr.Port()) || g.serverListensAt(ip, to.Addr.Port())):
+	case !to.ConnectOnly && g.listensAt(ip, to.Addr.Port()):
 		reason = "a port of a Muster server"
 	case restricted(ip, metadataNetworks, allowed):
 		reason = "a link-local or cloud metadata address that shared_node_check_cidrs does not name"
@@ -91,25 +89,6 @@ func (g *Guard) listensAt(ip netip.Addr, port uint16) bool {
 	return slices.ContainsFunc(g.Listeners, func(l netip.AddrPort) bool {
 		return l.Port() == port && (normalizeIP(l.Addr()) == ip || ip.IsUnspecified() || (l.Addr().IsUnspecified() && g.isLocal(ip)))
 	})
-}
-
-// serverListensAt reports whether ip is the advertised address of a server, and port is one of that
-// server's ports. Gossip reveals only some of a server's ports. For the rest, the method assumes
-// that all servers use the same port numbers as this server, and bind the same ports to loopback.
-func (g *Guard) serverListensAt(ip netip.Addr, port uint16) bool {
-	for _, s := range g.Servers() {
-		if normalizeIP(s.Addr) != ip || s.Status == gossip.Left {
-			continue
-		}
-		number, address := strconv.Itoa(int(port)), netip.AddrPortFrom(ip, port).String()
-		if s.Port == port || s.Tags["port"] == number || s.Tags["wan_join_port"] == number || s.Tags["etcd"] == address || s.Tags["zookeeper"] == address ||
-			slices.ContainsFunc(g.Listeners, func(l netip.AddrPort) bool {
-				return l.Port() == port && (!l.Addr().IsLoopback() || ip.IsLoopback())
-			}) {
-			return true
-		}
-	}
-	return false
 }
 
 func (g *Guard) isLocal(ip netip.Addr) bool {

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/health/check"
 )
 
@@ -20,11 +19,10 @@ func TestGuard(t *testing.T) {
 		targets, allowed, want              string
 		onLoopback, redirected, connectOnly bool
 	}{
-		{targets: "10.0.0.9:8500 10.0.0.1:80 10.0.0.2:80 10.0.0.3:8500 172.17.0.1:8300 [2001:db8::1]:80 unresolved", want: permitted},
+		{targets: "10.0.0.9:8500 10.0.0.1:80 172.17.0.1:8300 [2001:db8::1]:80 unresolved", want: permitted},
 		{targets: "10.0.0.1:8500 10.0.0.1:8300 172.17.0.1:8500 127.0.0.9:8500 0.0.0.0:8300 [::ffff:10.0.0.1]:8500", want: "Muster server"},
-		{targets: "10.0.0.2:8500 10.0.0.2:9300 10.0.0.2:9301 10.0.0.2:2379", allowed: "10.0.0.2/32", want: "Muster server"},
-		{targets: "10.0.0.1:8600 10.0.0.2:8600 10.0.0.2:8502", want: permitted},
-		{targets: "127.0.0.1:8600 127.0.0.2:8600 0.0.0.0:8600 [::1]:8502", onLoopback: true, want: "Muster server"},
+		{targets: "10.0.0.1:8600 10.0.0.1:8502", want: permitted},
+		{targets: "127.0.0.1:8600 0.0.0.0:8600 [::1]:8502", onLoopback: true, want: "Muster server"},
 		{targets: "10.0.0.1:8500", connectOnly: true, want: permitted},
 		{targets: "169.254.169.254:80 [::ffff:169.254.170.2]:80 [fd00:ec2::254]:80 [fe80::a9fe:a9fe%eth0]:80 100.100.100.200:80", connectOnly: true, want: "metadata"},
 		{targets: "169.254.169.254:80", allowed: "0.0.0.0/0 169.254.20.0/24", want: "metadata"},
@@ -41,13 +39,6 @@ func TestGuard(t *testing.T) {
 			Allowed: func() []netip.Prefix { return prefixes(strings.Fields(c.allowed)...) },
 			Interfaces: func() ([]net.Addr, error) {
 				return []net.Addr{&net.IPNet{IP: net.ParseIP("10.0.0.1")}, &net.IPNet{IP: net.ParseIP("172.17.0.1")}}, nil
-			},
-			Servers: func() []gossip.Member {
-				return []gossip.Member{
-					{Addr: ip("10.0.0.2"), Port: 9301, Status: gossip.Alive, Tags: map[string]string{"port": "9300", "etcd": "10.0.0.2:2379"}},
-					{Addr: ip("10.0.0.3"), Status: gossip.Left},
-					{Addr: ip("127.0.0.2"), Status: gossip.Alive},
-				}
 			},
 		}
 		if c.onLoopback {

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/health/check"
 )
 
 // TestEncryptedDNS sends DNS queries over TLS and over HTTPS. In this configuration, only HTTPS
@@ -92,6 +93,18 @@ tls { defaults { ca_file = %q, cert_file = %q, key_file = %q, verify_incoming = 
 		if status, text, _ := ask(c.method, c.url, c.kind, c.body); status != c.status || !strings.Contains(text, c.says) {
 			t.Errorf("%s %.80s: got %d %s", c.method, c.url, status, text)
 		}
+	}
+	marked, err := http.NewRequestWithContext(t.Context(), http.MethodPost, address, strings.NewReader(string(packed)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	marked.Header = http.Header{"Content-Type": {message}, check.SharedHeader: {"1"}}
+	response, err := web.Do(marked)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if response.Body.Close(); response.StatusCode != http.StatusForbidden {
+		t.Errorf("a shared node's check: got %s", response.Status)
 	}
 	if status, _, err := a.Do(t.Context(), http.MethodGet, "/dns-query", nil); status != http.StatusNotFound || err != nil {
 		t.Errorf("without TLS: got %d, %v", status, err)

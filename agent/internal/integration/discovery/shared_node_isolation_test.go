@@ -42,15 +42,11 @@ func TestSharedCheckDestinations(t *testing.T) {
 		instance := func(url string) string {
 			return integration.WebInstance(1, fmt.Sprintf(`"HTTP": %q, "Interval": "1s"`, url))
 		}
-		server := "http://" + c.Servers[0].ServerAddr()
-		c.Expect("PUT "+integration.RegisterPath, instance(server), 400, "a port of a Muster server")
 		configured, _ := c.Servers[0].Load()
 		c.ExpectAt(c.Servers[0], "PUT "+integration.RegisterPath, instance("http://"+configured.HTTPAddrs[0]), 400, "a port of a Muster server")
-		for to, reason := range map[string]string{server: "a port of a Muster server", private: "a loopback address"} {
-			c.Put(integration.RegisterPath, instance(redirect+"/?to="+to))
-			time.Sleep(2 * time.Second)
-			c.Expect("GET /v1/health/state/critical", "", 200, reason)
-		}
+		c.Put(integration.RegisterPath, instance(redirect+"/?to="+private))
+		time.Sleep(2 * time.Second)
+		c.Expect("GET /v1/health/state/critical", "", 200, "a loopback address")
 
 		c.DeployHTTP(1, "")
 		for _, s := range c.Servers {

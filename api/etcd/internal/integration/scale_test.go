@@ -11,8 +11,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/health/check"
 )
 
 const rootSecret, appSecret = "11111111-1111-4111-8111-111111111111", "21111111-1111-4111-8111-111111111111"
@@ -88,5 +90,23 @@ func TestGatewayRejectsRebinding(t *testing.T) {
 		if response.Body.Close(); response.StatusCode != want {
 			t.Errorf("%s: got %s", host, response.Status)
 		}
+	}
+}
+
+func TestSharedChecksGetOnlyTheStatus(t *testing.T) {
+	ctx, a, c := start(t)
+	for request, want := range map[string]int{"POST /v3/kv/put": http.StatusForbidden, "GET /health": http.StatusOK, "GET /livez": http.StatusOK} {
+		method, path, _ := strings.Cut(request, " ")
+		r := must(http.NewRequestWithContext(ctx, method, "http://"+a.EtcdAddr()+path, strings.NewReader(`{"key": "YQ=="}`)))
+		r.Header.Set(check.SharedHeader, "1")
+		response := must(http.DefaultClient.Do(r))
+		if response.Body.Close(); response.StatusCode != want {
+			t.Errorf("%s: got %s", request, response.Status)
+		}
+	}
+	// Over TLS, an HTTP check uses HTTP/2, and can therefore make a gRPC call.
+	_, err := c.Put(metadata.AppendToOutgoingContext(ctx, check.SharedHeader, "1"), &pb.PutRequest{Key: []byte("a")})
+	if status.Code(err) != codes.PermissionDenied {
+		t.Errorf("a gRPC call: got %v", err)
 	}
 }
