@@ -1,6 +1,10 @@
 package kv
 
-import "github.com/muster-sd/muster/kv/mvcc"
+import (
+	"iter"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
 
 // Purge erases the values of a key, or of all keys with a prefix, from the old versions of the
 // table that the history retains. Memory that those versions shared before is still shared
@@ -37,6 +41,25 @@ func (p *Purge) Entry(e *Entry) *Entry {
 func (p *Purge) Table(t Table) Table {
 	t.entries = p.entries.Map(t.entries)
 	t.held, t.withTTL = mvcc.New[*Entry](), mvcc.New[*Entry]()
+	return t
+}
+
+// Conceal returns a copy of the old table t without the given keys. A key that still exists in the
+// table now is kept with a purged value instead, so that a reader does not mistake it for absent.
+// The copy is only for reading.
+func (t Table) Conceal(keys iter.Seq[string], now Table) Table {
+	entries, held := t.entries.Txn(nil), t.held.Txn(nil)
+	for key := range keys {
+		old, existed := entries.Delete(key)
+		if !existed {
+			continue
+		}
+		held.Delete(heldKey(old.Session, key))
+		if _, exists := now.entries.Get(key, nil); exists {
+			entries.Set(key, &Entry{Key: key, Value: purgedValue[:0]})
+		}
+	}
+	t.entries, t.held = entries.Commit(), held.Commit()
 	return t
 }
 

@@ -56,6 +56,12 @@ func (s *Store) authorize(v *state.View, token string, q any) (_ any, _ *aclFilt
 	return q, &aclFilter{f, q, visibility}, nil
 }
 
+// pastConcealer is an optional extension of [Rights] that removes from an earlier view the values
+// that were gone before the caller could read them.
+type pastConcealer interface {
+	ConcealPast(then *state.View, token string) (*state.View, error)
+}
+
 // resultFilter is an optional extension of [Rights] that removes what a caller may not read from the result of a command.
 type resultFilter interface {
 	FilterResult(v *state.View, token string, cmd any, result state.Result) state.Result

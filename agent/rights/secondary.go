@@ -99,6 +99,7 @@ func (r *Rights) resolved(v *state.View, a *caller, q *acl.ResolveQuery) (filter
 	return func(value any) (any, bool) {
 		resolved := *value.(*acl.Resolved)
 		resolved.Granted = of.Granted()
+		resolved.UnchangedSince = v.Earliest(func(then *state.View) bool { return then.ACL.Made(of) }).At
 		return &resolved, false
 	}, nil
 }

@@ -26,13 +26,13 @@ type Answer struct {
 // looks q up in the variable schema, which refers to every handler, and Go would report an
 // initialization cycle.
 func (v *View) Answer(q any, w *mvcc.Watch) (Answer, error) {
-	if v.past {
+	if v.present != nil {
 		if spec := schema.queries.of(q); spec != nil && spec.noHistory {
 			return Answer{}, &mvcc.Error{Code: mvcc.Invalid, Text: "the etcd and ZooKeeper stores do not support point-in-time reads"}
 		}
 	}
 	a, err := v.read(q, w)
-	if v.past && containsPurged(a.Value) {
+	if v.present != nil && containsPurged(a.Value) {
 		return Answer{}, purgedError(v.Index)
 	}
 	return v.Tell(a), err

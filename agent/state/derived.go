@@ -20,7 +20,7 @@ type derived struct {
 // point-in-time read gets an empty cache, so that it does not replace the results that were cached
 // for the current state.
 func (v *View) lastDerived() *derived {
-	if v.past || v.derived == nil {
+	if v.present != nil || v.derived == nil {
 		return new(derived)
 	}
 	return v.derived

@@ -13,7 +13,7 @@ func (v *View) AnswerFiltered(q any, filter func(any) (any, bool)) (value any, r
 	if filter != nil {
 		a.Value, removed = filter(a.Value)
 	}
-	if v.past && containsPurged(a.Value) {
+	if v.present != nil && containsPurged(a.Value) {
 		return nil, false, purgedError(v.Index)
 	}
 	return a.Value, removed, nil

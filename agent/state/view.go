@@ -49,7 +49,7 @@ type View struct {
 	epoch      uint64
 	epochEnded chan struct{} // closed when this view's epoch ends
 
-	past    bool     // set by [View.Past]; the view may have purged values
+	present *View    // the view on which [View.Past] was called; if set, this view may have purged values
 	history *History // the machine's history; nil if the view has no machine
 	derived *derived // the machine's cache; nil if the view has no machine
 	// partlyRetained is set if the view may have rows in a table that the history omits, such as

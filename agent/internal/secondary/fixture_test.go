@@ -52,7 +52,7 @@ func (s *server) grant(n int, secret acl.Secret, rules string, datacenters ...st
 }
 
 func (s *server) log(cmd any) state.Result {
-	entry, err := state.Encode(cmd, 1, mvcc.Origin{})
+	entry, err := state.Encode(cmd, time.Now().UnixMilli(), mvcc.Origin{})
 	if err != nil {
 		panic(err)
 	}

@@ -1,6 +1,7 @@
 package secondary
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -192,12 +193,24 @@ func (r *Resolver) fetch(token string, old, next *entry) (err error) {
 		return &mvcc.Error{Code: mvcc.Unreachable, Text: fmt.Sprintf("no response within %v", resolveTimeout)}
 	case err != nil:
 		return err
-	case old != nil && reflect.DeepEqual(old.resolved, next.resolved):
+	case old != nil && samePermissions(*old.resolved, *next.resolved):
 		next.asker = old.asker
-	default:
-		next.asker, err = next.resolved.Asker(r.Open)
+		return nil
 	}
-	return err
+	if next.asker, err = next.resolved.Asker(r.Open); err != nil {
+		return err
+	}
+	// The token has these permissions now, even if the primary reports no time or its clock is ahead.
+	now := r.Now().UnixMilli()
+	next.asker.UnchangedSince = min(cmp.Or(next.resolved.UnchangedSince, now), now)
+	return nil
+}
+
+// samePermissions compares two responses of the primary. It ignores UnchangedSince, which advances
+// whenever the primary discards the oldest part of its history.
+func samePermissions(a, b acl.Resolved) bool {
+	a.UnchangedSince = b.UnchangedSince
+	return reflect.DeepEqual(a, b)
 }
 
 // store records the result of a lookup in the cache. Denials are not cached, so that unknown

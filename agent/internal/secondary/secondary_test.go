@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -297,5 +298,43 @@ func TestFailureIsReportedWhileItLasts(t *testing.T) {
 		if endTerm(); p.faults.Count() != 0 {
 			p.t.Error("the fault is still reported after the leadership term")
 		}
+	})
+}
+
+func TestHistoryBeginsWithAccess(t *testing.T) {
+	inBothModes(t, func(p *pair, primary *server, tokens bool) {
+		p.start(tokens, "extend-cache")
+		set := func(value string) {
+			p.local.log(&kv.Set{Key: "k", Value: []byte(value)})
+			settle()
+		}
+		expectHistory := func(want string) {
+			v, q := p.local.machine.View(), &kv.History{Key: "k"}
+			filter, err := p.local.rights.Read(v, "new", q)
+			if err != nil {
+				p.t.Fatal(err)
+			}
+			value, _, _ := v.AnswerFiltered(q, filter)
+			var got []byte
+			for _, s := range value.(*kv.Told).Steps {
+				got = append(got, s.Value...)
+			}
+			if string(got) != want {
+				p.t.Errorf("the history has the values %s, want %s", got, want)
+			}
+		}
+		set("1")
+		set("2")
+		primary.grant(2, "new", `key "k" { policy = "read" }`)
+		settle()
+		set("3")
+		set("4")
+		expectHistory("432")
+
+		// The secondary remembers when the access began, even after the primary has forgotten it.
+		primary.log(&kv.Set{Key: "other"})
+		primary.machine.History().Limit(1)
+		time.Sleep(time.Minute)
+		expectHistory("432")
 	})
 }
