@@ -26,8 +26,9 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 			oldMembers = oldMembers[:min(len(oldMembers), doctor.MaxOldMembers)]
 		}
 		r := doctor.Report{
-			Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: n.certs.Expiring(), Exposed: c.Exposures(provesKey, oldMembers), Rejected: late.local.Rejections(),
-			Saves: v.archives.Saves(), Cache: doctor.ReportCache(st.Cache().Status()), DockerServices: c.DockerServices,
+			Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: n.certs.Expiring(), Exposed: c.ExposuresGiven(provesKey && len(oldMembers) == 0), OldMembers: oldMembers,
+			Rejected: late.local.Rejections(),
+			Saves:    v.archives.Saves(), Cache: doctor.ReportCache(st.Cache().Status()), DockerServices: c.DockerServices,
 		}
 		registered, heaviest := late.local.MemoryUsage()
 		r.RegisteredBytes, r.RegisteredLimit, r.HeaviestService = registered.Bytes, registered.Capacity, heaviest

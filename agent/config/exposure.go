@@ -12,17 +12,16 @@ type Exposure struct {
 	Problem, Fix string
 	// Kind is the stable name of the problem.
 	Kind string `json:",omitempty"`
-	// Members has the names of members that keep the port open, because they do not prove the gossip
-	// key.
-	Members []string `json:",omitempty"`
 }
 
 // Exposures returns the unprotected listeners that other hosts can reach. Gossip is not checked,
 // because its encryption keys may be in the data directory rather than in the configuration.
-//
-// provesKey is set if the agent demands its gossip key on the server port. oldMembers then names the
-// members for whose sake the agent does not insist on that yet.
-func (c *Config) Exposures(provesKey bool, oldMembers []string) []Exposure {
+// Exposures assumes that no gossip key protects the server port.
+func (c *Config) Exposures() []Exposure { return c.ExposuresGiven(false) }
+
+// ExposuresGiven is like [Config.Exposures]. demandsKey is set if the server port admits only callers
+// that prove the gossip key.
+func (c *Config) ExposuresGiven(demandsKey bool) []Exposure {
 	var out []Exposure
 	add := func(kind, problem, addresses, fix string) {
 		out = append(out, Exposure{Problem: fmt.Sprintf(problem, addresses), Fix: fix, Kind: kind})
@@ -53,12 +52,11 @@ func (c *Config) Exposures(provesKey bool, oldMembers []string) []Exposure {
 		add("xds-plaintext", plainText, open, "set tls.xds.enabled = true")
 	}
 	server := beyondLoopback([]string{netip.AddrPortFrom(c.BindAddr, uint16(max(c.Ports.Server, 0))).String()})
-	if provesKey && len(oldMembers) == 0 {
+	if demandsKey {
 		return out
 	}
 	if c.Server && server != "" && !c.TLS.Internal.VerifyIncoming {
 		add("server-port-open", "any client that can reach %s can impersonate an agent", server, `set encrypt to a key from "muster keygen", or set tls.internal_rpc.verify_incoming = true`)
-		out[len(out)-1].Members = oldMembers
 	}
 	if c.AutoEncrypt.AllowTLS && server != "" && (!c.ACL.Enabled || c.ACL.Open) {
 		add("auto-encrypt-open", "any client that can reach %s can obtain a client agent's certificate (auto_encrypt.allow_tls)", server, `enable ACLs with default_policy = "deny"`)

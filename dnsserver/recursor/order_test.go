@@ -49,12 +49,12 @@ func TestFailingServerKeepsItsPlace(t *testing.T) {
 		r, open := hangingClient(t, "company", "public")
 		r.servers[0].failed(time.Now(), errTimeout)
 		r.tryJoin(flightKey{question: about("wiki.corp.example.")})
-		time.Sleep(headStart - 1)
+		time.Sleep(headStart - time.Millisecond)
 		synctest.Wait()
 		if first, second := open["company"].Load(), open["public"].Load(); first != 1 || second != 0 {
 			t.Errorf("during the head start, the servers have %d and %d queries", first, second)
 		}
-		time.Sleep(1)
+		time.Sleep(time.Millisecond)
 		synctest.Wait()
 		if open["public"].Load() != 1 {
 			t.Error("the second server is not asked after the head start")

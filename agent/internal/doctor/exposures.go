@@ -13,7 +13,9 @@ import (
 // other unprotected ports, it cannot be detected from the configuration alone.
 const GossipExposure = "gossip-unencrypted"
 
-// MaxOldMembers limits the names in the field Members of an exposure.
+const serverPortExposure = "server-port-open"
+
+// MaxOldMembers limits the names in [Report.OldMembers].
 const MaxOldMembers = 10
 
 // exposure declares a kind of finding about an unprotected port. The remedy in k must be safe for a
@@ -30,7 +32,7 @@ func switchToTLS(protocol, key string) string {
 var exposureKinds = []*kind{
 	exposure(kind{code: GossipExposure, grantsAccess: true, legacyText: "join the gossip pool", title: "Any client that can reach the gossip port can join the pool, because gossip encryption is not enforced.",
 		fix: "An agent that is restarted with only a key cannot rejoin. Generate one key, and enable it in " + gossipRounds + " " + oneAtATime, command: "muster keygen"}),
-	exposure(kind{code: "server-port-open", grantsAccess: true, legacyText: "impersonate an agent", title: "Any client that can reach the server port can impersonate an agent.",
+	exposure(kind{code: serverPortExposure, grantsAccess: true, legacyText: "impersonate an agent", title: "Any client that can reach the server port can impersonate an agent.",
 		fix: "Gossip encryption also closes this port. Alternatively, enable mutual TLS in " + tlsRounds, command: newCACommand}),
 	exposure(kind{code: "auto-encrypt-open", grantsAccess: true, legacyText: "(auto_encrypt.allow_tls)", title: "Any client that can reach the server port can obtain a client agent's certificate.",
 		fix: aclRounds + " " + oneAtATime, command: validateCommand}),
@@ -63,8 +65,8 @@ func (f *findings) checkExposures(r Report) {
 		}
 		k := exposureKinds[i]
 		found := api.Finding{Kind: k.code, Node: r.Node, Summary: fmt.Sprintf("On %s, %s.", r.Node, e.Problem), Fix: k.fix, Command: k.command}
-		if len(e.Members) > 0 {
-			found.Fix, found.Command = f.oldMembersFix(e.Members), "muster members"
+		if k.code == serverPortExposure && len(r.OldMembers) > 0 {
+			found.Fix, found.Command = f.oldMembersFix(r.OldMembers), "muster members"
 		}
 		f.relate(found, relation{terse: true})
 	}

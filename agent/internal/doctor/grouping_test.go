@@ -105,10 +105,10 @@ func TestExposuresOfOlderAgentsGetSafeRemedies(t *testing.T) {
 	open := []string{"192.0.2.1:1"}
 	c := config.Config{Server: true, BindAddr: netip.IPv4Unspecified(), HTTPAddrs: open, HTTPSAddrs: open}
 	c.Etcd.Addrs, c.ZooKeeper.Addrs, c.XDS.Addrs, c.AutoEncrypt.AllowTLS = open, open, open, true
-	all := append(c.Exposures(false, nil), config.Exposure{Kind: GossipExposure, Problem: "any client that can reach 192.0.2.1:8301 can join the gossip pool"})
+	all := append(c.Exposures(), config.Exposure{Kind: GossipExposure, Problem: "any client that can reach 192.0.2.1:8301 can join the gossip pool"})
 	c.ACL.Enabled = true
 	seen := map[string]bool{}
-	for _, e := range append(all, c.Exposures(false, nil)...) {
+	for _, e := range append(all, c.Exposures()...) {
 		var f findings
 		want := e.Kind
 		e.Kind = ""
@@ -124,11 +124,11 @@ func TestExposuresOfOlderAgentsGetSafeRemedies(t *testing.T) {
 
 func TestOpenServerPortNamesTheOldMembers(t *testing.T) {
 	c := config.Config{Server: true, BindAddr: netip.IPv4Unspecified()}
-	if e := c.Exposures(true, nil); len(e) > 0 {
+	if e := c.ExposuresGiven(true); len(e) > 0 {
 		t.Errorf("once all members prove the key: got %+v", e)
 	}
 	var f findings
-	f.checkExposures(Report{Node: "a", Exposed: c.Exposures(true, []string{"web-2", "web-1"})})
+	f.checkExposures(Report{Node: "a", Exposed: c.Exposures(), OldMembers: []string{"web-2", "web-1"}})
 	if len(f.found) != 1 || f.found[0].Kind != "server-port-open" || !strings.Contains(f.found[0].Fix, "web-1, web-2") {
 		t.Errorf("got %+v", f.found)
 	}

@@ -31,7 +31,10 @@ type Report struct {
 	ACLs     bool              `json:",omitempty"`
 	Expiring []certs.Expiring  `json:",omitempty"`
 	Exposed  []config.Exposure `json:",omitempty"`
-	Tokens   TokenFaults       `json:",omitzero"`
+	// OldMembers names some of the members that keep the server port open, because they do not prove
+	// the gossip key.
+	OldMembers []string    `json:",omitempty"`
+	Tokens     TokenFaults `json:",omitzero"`
 	// Rejected lists up to maxRejected registrations that the servers have rejected. RejectedCount
 	// is their total number.
 	Rejected      []local.Rejection `json:",omitempty"`
