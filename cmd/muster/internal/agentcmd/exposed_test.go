@@ -20,7 +20,7 @@ func TestOpenAgentsSaySo(t *testing.T) {
 	}{
 		{"as -dev starts it", config.Config{Server: true, BindAddr: here, Ports: ports, HTTPAddrs: []string{"127.0.0.1:8500", "[::1]:8500", "unix:///run/muster"}}, nil},
 		{"a client agent for its own machine", config.Config{BindAddr: anywhere, Ports: ports, HTTPAddrs: []string{"127.0.0.1:8500"}}, nil},
-		{"a server without TLS", config.Config{Server: true, BindAddr: anywhere, Ports: ports}, []string{"0.0.0.0:8300 can impersonate an agent: set tls.internal_rpc"}},
+		{"a server without TLS", config.Config{Server: true, BindAddr: anywhere, Ports: ports}, []string{"0.0.0.0:8300 can impersonate an agent: set encrypt"}},
 		{"HTTP for all", config.Config{Server: true, BindAddr: anywhere, Ports: ports, TLS: verified, HTTPAddrs: []string{"127.0.0.1:8500", "[::]:8500"}},
 			[]string{"any client that can reach [::]:8500 can read and change all data: set acl.enabled"}},
 		{"HTTP for all with tokens", config.Config{BindAddr: here, ACL: config.ACL{Enabled: true}, HTTPAddrs: []string{"192.0.2.1:8500"}},
