@@ -69,7 +69,7 @@ var definitionKeys = []Key{
 	{Path: "check.docker_container_id", Type: String, Usage: "container to run `args` in. The agent finds the Docker engine through `DOCKER_HOST` and the Docker client's other environment variables"},
 	{Path: "check.dockercontainerid", Type: String, New: "check.docker_container_id", Alias: true},
 	{Path: "check.shell", Type: String, Usage: "accepted and stored for Consul compatibility, but has no effect"},
-	{Path: "check.alias_node", Type: String, Usage: "for an alias check, the node whose health status the check copies. The check is critical if ACLs deny the read. Without `alias_service`, it passes if the node does not exist"},
+	{Path: "check.alias_node", Type: String, Usage: "for an alias check, the node whose health status the check copies. The check is critical if the node does not exist, or if ACLs deny the read"},
 	{Path: "check.alias_service", Type: String, Usage: "for an alias check, the ID of the service instance whose health status the check copies"},
 	{Path: "check.os_service", Type: String, Usage: "name of the systemd unit whose state the check reports"},
 	{Path: "check.success_before_passing", Type: Int, Usage: "consecutive successes required before the status becomes passing", Range: natural},

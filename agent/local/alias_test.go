@@ -206,12 +206,12 @@ func TestAliasOfOtherNode(t *testing.T) {
 			expect(t, about+", the service", said(r, "service"), service)
 			expect(t, about+", the node", said(r, "node"), node)
 		}
-		see("nothing there", "critical: Service db could not be found on node two", "critical: Service  could not be found on node two")
-		expect(t, "a node that is not there", said(r, "none"), "passing: No checks found.")
+		see("nothing there", "critical: Service db could not be found on node two", "critical: Node two could not be found, or has no checks")
+		expect(t, "a node that is not there", said(r, "none"), "critical: Node elsewhere could not be found, or has no checks")
 		expect(t, "a service there", said(r, "none-service"), "critical: Service db could not be found on node elsewhere")
 
 		cat.change(func() { cat.two.services["db"] = &catalog.Service{Node: "two", ID: "db", Name: "db"} })
-		see("a service", "passing: No checks found.", "critical: Service  could not be found on node two")
+		see("a service", "passing: No checks found.", "critical: Node two could not be found, or has no checks")
 		cat.change(func() { cat.two.checks["serfHealth"] = row("serfHealth", "", "passing") })
 		see("a living node", "passing: All checks passing.", "passing: All checks passing.")
 		cat.change(func() { cat.two.checks["c"] = row("c", "db", "warning") })

@@ -159,9 +159,11 @@ func (c tokenChecked) NodeChecks(ctx context.Context, o mvcc.ReadOptions, q *hea
 func TestReloadGivesAnAliasItsNewToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := open(t, Config{})
-		defer running(r, tokenChecked{newBlockingCatalog()})()
+		cat := newBlockingCatalog()
+		cat.change(func() { cat.two.checks["up"] = &health.Check{Node: "two", ID: "up", Status: health.Passing} })
+		defer running(r, tokenChecked{cat})()
 		for _, token := range []string{"deleted", "valid"} {
-			if err := r.Load(nil, []check.Definition{{ID: "db", AliasNode: "elsewhere", Token: token}}); err != nil {
+			if err := r.Load(nil, []check.Definition{{ID: "db", AliasNode: "two", Token: token}}); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)
