@@ -5,16 +5,9 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"strings"
 
 	"github.com/muster-sd/muster/health"
 )
-
-// bootID returns a string that changes at each boot of a Linux host. It is empty if the host provides none.
-func bootID() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(id))
-}
 
 // saveState schedules the write of a check's state to its file, and does not wait for the disk. It
 // gets that state by calling now, which returns nil if there is nothing to save. saveState calls now
