@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -65,4 +66,42 @@ func TestMaintenance(t *testing.T) {
 		}
 		expect(t, "it goes with its service", states(r)+listFiles(t, folder), "")
 	})
+}
+
+func TestNodeMaintenanceOutlastsThrottledChanges(t *testing.T) {
+	moved := web("a", ttl("up"))
+	moved.Service.Port++
+	for name, c := range map[string]struct {
+		change        func(*testing.T, *Registry)
+		during, after string
+	}{
+		"a new port":     {func(t *testing.T, r *Registry) { add(t, r, moved) }, "", "+a -_node_maintenance"},
+		"a failure":      {func(t *testing.T, r *Registry) { update(t, r, "up", health.Critical, "") }, "", "+up=critical -_node_maintenance"},
+		"a new instance": {func(t *testing.T, r *Registry) { add(t, r, web("b")) }, "-_node_maintenance", "+b"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, cat := open(t, Config{}), newFakeCatalog()
+			defer running(r, cat)()
+			maintain := func(on bool) {
+				if err := r.SetNodeMaintenance(t.Context(), mvcc.WriteOptions{Token: "operator"}, on, ""); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+			}
+			wrote := func() string {
+				return strings.TrimSpace(strings.ReplaceAll(cat.wrote(), "+_node_maintenance=critical", ""))
+			}
+			add(t, r, web("a", ttl("up")))
+			update(t, r, "up", health.Passing, "")
+			maintain(true)
+			cat.wrote()
+			cat.setFault(func(*health.Register) error { return &mvcc.Error{Code: mvcc.RetryLater} })
+			c.change(t, r)
+			maintain(false)
+			expect(t, name+", during the rate limit", wrote(), c.during)
+			cat.setFault(nil)
+			settle(FullSyncInterval)
+			expect(t, name+", afterwards", wrote(), c.after)
+		})
+	}
 }

@@ -377,6 +377,11 @@ func (w *writer) removeChecks(ctx context.Context, due map[string]removal) error
 			// check now would make the instance look healthy until then.
 			continue
 		}
+		if removal.instance == "" && w.throttle.last != nil && w.table.hasOutdatedInstance() {
+			// A node-level check, such as maintenance mode, may be all that keeps an outdated
+			// instance out of discovery while a rate limit delays its update.
+			continue
+		}
 		if w.table.hasUnsyncedFailure(removal.instance) {
 			// Another check of the instance has just failed, and may be the replacement of this
 			// check. Write that failure before removing this check, or the instance could look

@@ -131,3 +131,25 @@ func (t *table) isUnsynced(id string) bool {
 	s := t.services[id]
 	return s != nil && !s.synced
 }
+
+// hasOutdatedInstance reports whether the catalog lists an instance whose removal, new definition or
+// failure has not been written yet.
+func (t *table) hasOutdatedInstance() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id := range t.touched {
+		s := t.services[id]
+		if s == nil || s.published == nil {
+			continue
+		}
+		if !s.synced {
+			return true
+		}
+		for check := range t.owned[id] {
+			if t.checks[check].isNewFailure() {
+				return true
+			}
+		}
+	}
+	return len(t.goneServices) > 0
+}
