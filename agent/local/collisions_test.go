@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Each key lists the steps of a scenario in which all checks have the ID "h":
@@ -21,6 +22,9 @@ import (
 //   - ":tcp" registers a node-level check.
 //   - "-a" removes the instance a, and "-h" removes the check.
 //   - "fail" reports a failure.
+//   - A step that ends with "!" is rejected.
+//
+// All instances have the same port, except for those whose ID is x or X.
 func TestInstancesWithOneCheckID(t *testing.T) {
 	for steps, want := range map[string]string{
 		"a:tcp b:tcp":          "a:tcp=h~a b:tcp=h",
@@ -40,31 +44,40 @@ func TestInstancesWithOneCheckID(t *testing.T) {
 		"a:ttl b:tcp -a b:tcp": "b:tcp=h",
 		"a:ttl b:tcp":          "a:ttl=h b:tcp=h~b",
 		"a:tcp b:ttl":          "a:tcp=h~a b:ttl=h",
-		"a:ttl b:ttl":          "a:displaced=h~a,passing b:ttl=h",
+		"a:ttl b:ttl":          "a:displaced=h~a,critical b:ttl=h",
 		"a:ttl fail b:ttl":     "a:displaced=h~a,critical b:ttl=h",
-		"a:ttl b:ttl a:ttl":    "a:ttl=h b:displaced=h~b,passing",
+		"a:ttl b:ttl a:ttl":    "a:ttl=h b:displaced=h~b,critical",
 		"a:ttl b:ttl -b a:ttl": "a:ttl=h",
 		"a:ttl b:ttl -b":       "a:ttl=h",
 		"a:ttl b:ttl -h -b":    "a:ttl=h",
-		"a:ttl b:ttl c:ttl -c": "a:ttl=h b:displaced=h~b,passing",
-		"A:ttl b:ttl -b":       "A:ttl=h",
+		"a:ttl b:ttl c:ttl -c": "a:ttl=h b:displaced=h~b,critical",
+		"a:ttl x:ttl!":         "a:ttl=h",
+		"a:ttl fail x:ttl":     "a:displaced=h~a,critical x:ttl=h",
+		"A:ttl fail b:ttl!":    "A:ttl=h",
+		"A:ttl :ttl!":          "A:ttl=h",
+		"a:ttl X:ttl!":         "a:ttl=h",
+		"a:ttl fail X:ttl":     "X:ttl=h a:displaced=h~a,critical",
 		"a:ttl b:tcp -h -b":    "a:ttl=h",
 		"a:tcp b:ttl -b":       "a:tcp=h~a",
 		"A:tcp B:tcp":          "A:tcp=h~A B:tcp=h",
-		"A:ttl B:ttl":          "A:displaced=h~A,passing B:ttl=h",
+		"A:ttl B:ttl!":         "A:ttl=h",
 		"A:tcp b:tcp":          "A:tcp=h~A b:tcp=h",
 		"A:tcp b:ttl":          "A:tcp=h~A b:ttl=h",
 		"a:tcp B:ttl":          "B:ttl=h a:tcp=h~a",
 		"a:tcp B:tcp":          "B:tcp=h~B a:tcp=h",
-		"a:ttl B:ttl":          "B:ttl=h a:displaced=h~a,passing",
+		"a:ttl B:ttl":          "B:ttl=h a:displaced=h~a,critical",
 	} {
 		t.Run(steps, func(t *testing.T) {
 			cfg := Config{DataDir: t.TempDir(), Node: testNode, Logger: slog.New(slog.DiscardHandler)}
 			r := open(t, cfg)
 			var files []check.Registration
 			for step := range strings.FieldsSeq(steps) {
+				step, isRejected := strings.CutSuffix(step, "!")
 				id, kind, _ := strings.Cut(step, ":")
 				reg := web(id, ttl("h"))
+				if strings.EqualFold(id, "x") {
+					reg.Service.Port++
+				}
 				if kind == "tcp" {
 					reg.Checks[0] = check.Definition{ID: "h", TCP: "127.0.0.1:1", Interval: time.Hour}
 				}
@@ -80,12 +93,13 @@ func TestInstancesWithOneCheckID(t *testing.T) {
 					reg.Checks[0].Name = "h"
 					err = r.AddCheck(t.Context(), asker, reg.Checks[0])
 				case id < "a":
-					files = append(files, reg)
-					err = r.Load(files, nil)
+					if err = r.Load(append(files, reg), nil); err == nil {
+						files = append(files, reg)
+					}
 				default:
 					err = r.AddService(t.Context(), asker, reg, false)
 				}
-				if err != nil {
+				if (err != nil) != isRejected {
 					t.Fatal(step, err)
 				}
 			}
@@ -101,6 +115,26 @@ func TestInstancesWithOneCheckID(t *testing.T) {
 				expect(t, "after "+after, owners(r), want)
 			}
 		})
+	}
+}
+
+// A start cannot reject the files, and the conflict must not block later reloads.
+func TestStartFailsADisplacedTTLCheck(t *testing.T) {
+	files := []check.Registration{web("a", ttl("h")), web("b", ttl("h"))}
+	r := configured(t, t.TempDir(), files...)
+	expect(t, "after the start", owners(r), "a:displaced=h~a,critical b:ttl=h")
+	if err := r.Load(files, nil); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, "after a reload", owners(r), "a:displaced=h~a,critical b:ttl=h")
+}
+
+func TestInstancesWithoutPortsDoNotReplaceEachOther(t *testing.T) {
+	r, a, b := open(t, Config{}), web("a", ttl("h")), web("b", ttl("h"))
+	a.Service.Port, b.Service.Port = 0, 0
+	add(t, r, a)
+	if err := r.AddService(t.Context(), asker, b, false); mvcc.CodeOf(err) != mvcc.Invalid {
+		t.Errorf("got %v, want a rejection", err)
 	}
 }
 
@@ -124,12 +158,12 @@ func TestQualifiedIDTakesNoOtherCheck(t *testing.T) {
 			return func() error { return r.AddService(t.Context(), asker, web(id, ttl(check)), false) }
 		}
 		together(r, with("a", "h"), with("c", "h~a"), with("b", "h"))
-		expect(t, "the checks", owners(r), "a:displaced=h~a~,passing b:ttl=h c:ttl=h~a")
+		expect(t, "the checks", owners(r), "a:displaced=h~a~,critical b:ttl=h c:ttl=h~a")
 	})
 }
 
-// When a displaced TTL check gets its ID back, it has its own TTL again. If it had failed, it stays
-// critical, even though the other instance has reported a success under that ID.
+// When a displaced TTL check gets its ID back, it has its own TTL again. It stays critical until its
+// next report, even though the other instance has reported a success under that ID.
 func TestReturnedTTLCheck(t *testing.T) {
 	for _, c := range []struct {
 		name     string
@@ -158,6 +192,8 @@ func TestReturnedTTLCheck(t *testing.T) {
 			if err := r.RemoveService(t.Context(), asker, "b"); err != nil {
 				t.Fatal(err)
 			}
+			expect(t, c.name+", at first", states(r), "h=critical")
+			update(t, r, "h", c.reported, "")
 			settle(c.after)
 			expect(t, c.name, states(r), c.want)
 		})

@@ -30,6 +30,8 @@ type plan struct {
 	// reload is set for the plans of [Registry.Load]. Such a plan leaves the timers of TTL checks
 	// running. In contrast, a client that registers a TTL check again resets its TTL.
 	reload bool
+	// start is set, in addition to reload, for the first load after the agent's start.
+	start bool
 }
 
 // isEmpty reports whether the plan changes nothing.
