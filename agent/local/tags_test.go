@@ -15,7 +15,7 @@ import (
 func TestLaterChangeOfTagsWins(t *testing.T) {
 	// Each key is a list of steps, and each step is an action with an optional tag. The action
 	// "other" changes the tags in the catalog, and "plain" is a configuration file without
-	// EnableTagOverride.
+	// EnableTagOverride. With "quit", the agent leaves the cluster.
 	for steps, want := range map[string]string{
 		"start register=a other=x sync":                                     "x",
 		"start register=a other=x sync register=a":                          "x",
@@ -51,6 +51,21 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 		"plain=a start other=x sync":                                        "a",
 		"plain=a start stop file=b start":                                   "b",
 		"file=a start plain=b reload stop file=a start":                     "a",
+
+		"file=a start other=x quit start":                           "x",
+		"start register=a other=x quit start quit start register=a": "x",
+		"file=a start other=x quit file=b start":                    "b",
+		"file=a start other=x quit wait start":                      "a",
+		"file=a start other=x quit down start wait up sync":         "a",
+		"file=a start other=x quit wait down start quit up start":   "a",
+		"file=a start other=x second down quit up start":            "a",
+		"start register=a file=b reload other=x register=a":         "a",
+		"file=a start other=x register=a":                           "x",
+		"start register=a other=x file=a reload":                    "x",
+		"start register=a other=x file=a start":                     "x",
+		"start register=a other=x file=b reload":                    "b",
+		"file=a start other=x second lose sync":                     "x",
+		"start wait register=a other=x second lose sync":            "x",
 
 		// The first case is a known wrong result, which docs/reference/limits.md describes. The
 		// second is its remedy.
@@ -95,6 +110,16 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 					h.catalog.mu.Unlock()
 				case "leave":
 					h.catalog = newFakeCatalog()
+				case "quit":
+					r.FinishSync()
+					h.stop()
+					h.catalog.lose()
+				case "lose":
+					h.catalog.lose()
+				case "second":
+					time.Sleep(time.Second)
+				case "wait":
+					time.Sleep(maxDowntime + time.Second)
 				case "wipe":
 					h.folder = t.TempDir()
 				case "upgrade":
