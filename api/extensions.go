@@ -16,12 +16,14 @@ type Extensions struct {
 	Local interface {
 		startingLocal
 		indexedLocal
+		replacingLocal
 	}
 	// SharedLocal is the extension of Deps.Local on a shared node, which has those of Local too.
 	SharedLocal interface {
 		sharedLocal
 		startingLocal
 		indexedLocal
+		replacingLocal
 	}
 	Snapshots interface {
 		dryRunner

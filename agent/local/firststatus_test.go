@@ -172,7 +172,7 @@ func TestThresholdsDoNotKeepADiscardedResult(t *testing.T) {
 				if wrote := h.catalog.wrote(); strings.Count(wrote, "=") != strings.Count(wrote, "=critical") {
 					t.Errorf("%s: the catalog got %s", about, wrote)
 				}
-				expect(t, about, said(r, "c1"), "critical: connection refused")
+				expect(t, about, said(r, "c1"), "critical: dial tcp 192.0.2.1:1: connection refused")
 				h.listening.Store(true)
 				settle(10 * time.Second)
 				expect(t, about+", once the application runs", h.listed(t), "c1=passing")

@@ -263,6 +263,9 @@ func (r *Registry) activate(p *plan) {
 		}
 	}
 	r.runners.startAll(p.checks, (*localCheck).isStarting, nil)
+	if !p.reload {
+		r.table.forgetLostPorts(p)
+	}
 	for id, c := range p.checks {
 		if !p.reload && c.def.Kind() == check.TTL && r.table.Check(id).Status != health.Critical {
 			r.runners.saveState(id) // persist the reset TTL, so that it survives a restart

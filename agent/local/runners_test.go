@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -39,7 +40,8 @@ func (s *targets) dial(ctx context.Context, _, address string) (net.Conn, error)
 		return nil, ctx.Err()
 	}
 	if !s.listening.Load() {
-		return nil, syscall.ECONNREFUSED
+		to, _ := netip.ParseAddrPort(address)
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: syscall.ECONNREFUSED}
 	}
 	conn, peer := net.Pipe()
 	return conn, peer.Close()

@@ -72,7 +72,7 @@ func (c *grpcChecker) check(ctx context.Context) result {
 		found := unreachableResult(err, c.limit)
 		found.cause = cause(status.Code(err).String())
 		if failed := dialErr.Load(); failed != nil && status.Code(err) == codes.Unavailable {
-			found.cause = causeOf(*failed)
+			found.cause, found.closed = causeOf(*failed), closedPort(*failed)
 		}
 		return found
 	}

@@ -117,7 +117,8 @@ var (
 	Resubscribe = Method{0xF7, Read, local}
 	// RunChecks asks a server to run health checks of a shared node, which is a catalog node that
 	// several servers maintain together. The request lists the checks as JSON, and the response has
-	// one byte for the result of each.
+	// one byte for the result of each. An entry can instead ask whether a check has seen its port
+	// close.
 	RunChecks = Method{0xF8, Read, Servers}
 	// Differences returns only the changes to a query's result. The request is the checksum of the
 	// result that the caller has, followed by the query.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -25,6 +26,11 @@ type probe struct {
 	Node    string
 	CheckID []byte // bytes, because an ID need not be valid UTF-8
 	Defined uint64
+	// LostPort, if it is set, asks whether the check has lost that port, instead of running the
+	// check. Forget makes the member forget such a loss; see [Member.askRunners]. Releases up to
+	// 0.16 ignore both fields, and never respond with portLost.
+	LostPort netip.AddrPort `json:",omitzero"`
+	Forget   bool           `json:",omitempty"`
 
 	to    string
 	limit time.Duration
@@ -37,6 +43,7 @@ const (
 	undecided verdict = iota // the member did not respond or could not run the check
 	failed
 	succeeded
+	portLost
 )
 
 // confirm is called when a check's target has not responded to this server. It asks the other
@@ -123,11 +130,11 @@ func probeLimit(c *shared.Check) time.Duration {
 	return check.DefaultTimeout
 }
 
-func (c *checks) sendProbes(ctx context.Context, batch []probe) (verdicts []verdict, err error) {
+func (m *Member) sendProbes(ctx context.Context, batch []probe) (verdicts []verdict, err error) {
 	ctx, cancel := context.WithTimeout(ctx, batch[0].limit+probeMargin)
 	defer cancel()
 	body, _ := json.Marshal(batch) // strings and numbers always encode
-	if body, err = c.cfg.Call(ctx, batch[0].to, method.RunChecks.Request(body)); err != nil {
+	if body, err = m.cfg.Call(ctx, batch[0].to, method.RunChecks.Request(body)); err != nil {
 		return nil, err
 	}
 	if len(body) != len(batch) {
@@ -151,6 +158,10 @@ func (m *Member) AnswerProbes(ctx context.Context, _ *rpc.QueryRequest, body []b
 	for i, p := range batch {
 		c := v.Shared.Check(p.Node, string(p.CheckID))
 		if c == nil || c.Defined != p.Defined || !catalog.SameName(p.Node, m.cfg.Node()) {
+			continue
+		}
+		if p.LostPort.IsValid() {
+			verdicts[i] = byte(m.answerLostPort(p))
 			continue
 		}
 		runs.Go(func() { verdicts[i] = byte(runProbe(ctx, c, m.options(c, m.probeSlots))) })

@@ -89,3 +89,7 @@ const (
 // reportSweepInterval is how often the leader discards the recorded updates of TTL checks that no
 // longer exist.
 const reportSweepInterval = time.Minute
+
+// lostPortTimeout is how long a registration waits for the members that run the checks of its
+// address and port; see [Member.askRunners].
+const lostPortTimeout = 500 * time.Millisecond

@@ -30,7 +30,8 @@ func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.
 	if err := m.validateService(node, &reg); err != nil {
 		return err
 	}
-	reg = *registration.Readdressed(&reg, m.SharedInstance(reg.Service.ID))
+	old := m.SharedInstance(reg.Service.ID)
+	reg = *registration.Readdressed(&reg, old)
 	cmd := &shared.Register{Node: node, ServiceID: reg.Service.ID, Service: registration.ServiceRow(node, &reg), Replace: replace}
 	cmd.ResetIfMoved = m.cfg.Versions.Require(state.SharedResetVersion) == nil
 	for _, d := range reg.Checks {
@@ -40,6 +41,10 @@ func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.
 	}
 	if err := m.apply(ctx, o, cmd); err != nil {
 		return err
+	}
+	if old != nil && registration.Endpoint(old).IsValid() {
+		// The application is back, so another name that it registers next must not remove this one.
+		m.askRunners(ctx, m.view(), []*catalog.Service{old}, true)
 	}
 	return m.dropSuperseded(ctx, o, cmd.Service)
 }
