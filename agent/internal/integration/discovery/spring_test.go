@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/internal/integration"
 	"github.com/muster-sd/muster/api/client"
 )
 
@@ -126,5 +128,34 @@ func TestWhyNamesARejectedRegistration(t *testing.T) {
 		if got := getAs(t, s, "test", "/v1/catalog/why/shop?token=root"); strings.Contains(got, "rejected") {
 			t.Errorf("after a successful registration: got %s", got)
 		}
+	})
+}
+
+// By default, a Spring application reports itself as down while its agent cannot list the services.
+// If an agent without a leader omitted the instances whose checks it has seen fail, an outage of the
+// servers would therefore hide such applications although they still serve requests.
+func TestOutageKeepsAnInstanceWhoseCheckNeedsTheServers(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 1)
+		a := c.Clients[0]
+		url := agenttest.ServeHTTP(t, "spring", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if status, _, err := a.Do(r.Context(), http.MethodGet, "/v1/catalog/services", nil); err != nil || status != http.StatusOK {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+		}))
+		a.Put(t, integration.RegisterPath, integration.WebInstance(1, fmt.Sprintf(`"HTTP": %q, "Interval": "2s"`, url)))
+		expect := func(when string, localStatus int) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			if status, _, err := a.Do(t.Context(), http.MethodGet, "/v1/agent/health/service/id/web-1", nil); status != localStatus {
+				t.Errorf("%s: the agent reports status %d (%v), want %d", when, status, err, localStatus)
+			}
+			if reply, err := a.Exchange("udp", new(dns.Msg).SetQuestion("web.service.consul.", dns.TypeA)); err != nil || len(reply.Answer) != 1 {
+				t.Errorf("%s: got %v (%v), want the instance", when, reply, err)
+			}
+		}
+		expect("before the outage", http.StatusOK)
+		c.Servers[0].Stop()
+		expect("during the outage", http.StatusServiceUnavailable)
 	})
 }
