@@ -50,7 +50,8 @@ const (
 )
 
 // These are the rules for a TTL check. For an instance that was registered over HTTP, the TTL also
-// starts over when the instance is registered again, or the agent restarts.
+// starts over when the instance is registered again. A restart of the agent has the same effect here,
+// because the tested TTL is shorter than [reportGrace].
 const (
 	ruleReportApplies      = "a report applies at once, and lasts for the TTL"
 	ruleReportExpires      = "a report lasts no longer than the TTL"

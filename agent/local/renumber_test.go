@@ -151,3 +151,29 @@ func TestMovedFailureIsWrittenFirst(t *testing.T) {
 		expect(t, "the writes", h.catalog.wrote(), "+service:w:2=critical +service:w:1=passing")
 	})
 }
+
+// The new check gets the default ID of a passing check, and its own target hangs.
+func TestNewCheckIgnoresTheCatalogsResultUnderItsID(t *testing.T) {
+	for _, reloads := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			probe := func(port string) check.Definition {
+				return check.Definition{TCP: "192.0.2.1:" + port, Interval: time.Hour}
+			}
+			h := newHost(t, web("web", probe("1"), check.Definition{TTL: time.Hour}))
+			r := h.start(t, "1")
+			update(t, r, "service:web:2", health.Critical, "")
+			settle(time.Second)
+			h.hanging.Store(true)
+			h.files = []check.Registration{web("web", probe("2"), probe("1"), check.Definition{TTL: time.Hour})}
+			h.catalog.setDown(errNoLeader)
+			if r = h.start(t, "1"); reloads {
+				if err := r.Load(h.files, nil); err != nil {
+					t.Fatal(err)
+				}
+			}
+			h.catalog.setDown(nil)
+			settle(3 * time.Second)
+			expect(t, "the catalog", h.listed(t), "service:web:1=critical service:web:2=passing service:web:3=critical")
+		})
+	}
+}
