@@ -3,6 +3,7 @@ package local
 import (
 	"fmt"
 	"log/slog"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -54,6 +55,7 @@ func TestInstancesWithOneCheckID(t *testing.T) {
 		"a:ttl x:ttl!":         "a:ttl=h",
 		"a:ttl fail x:ttl":     "a:displaced=h~a,critical x:ttl=h",
 		"A:ttl fail b:ttl!":    "A:ttl=h",
+		":ttl A:ttl":           "A:ttl=h",
 		"A:ttl :ttl!":          "A:ttl=h",
 		"a:ttl X:ttl!":         "a:ttl=h",
 		"a:ttl fail X:ttl":     "X:ttl=h a:displaced=h~a,critical",
@@ -121,12 +123,22 @@ func TestInstancesWithOneCheckID(t *testing.T) {
 // A start cannot reject the files, and the conflict must not block later reloads.
 func TestStartFailsADisplacedTTLCheck(t *testing.T) {
 	files := []check.Registration{web("a", ttl("h")), web("b", ttl("h"))}
-	r := configured(t, t.TempDir(), files...)
+	folder := t.TempDir()
+	r := configured(t, folder, files...)
 	expect(t, "after the start", owners(r), "a:displaced=h~a,critical b:ttl=h")
 	if err := r.Load(files, nil); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, "after a reload", owners(r), "a:displaced=h~a,critical b:ttl=h")
+
+	add(t, r, files[1])
+	if err := r.RemoveService(t.Context(), asker, "b"); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, "after the other instance's removal", owners(r), "a:ttl=h")
+	if _, err := os.Stat(r.store.path(checksFolder, "h")); err == nil {
+		t.Error("the removed instance's check is still on disk")
+	}
 }
 
 func TestInstancesWithoutPortsDoNotReplaceEachOther(t *testing.T) {

@@ -77,6 +77,7 @@ func TestNodeMaintenanceOutlastsThrottledChanges(t *testing.T) {
 	}{
 		"a new port":     {func(t *testing.T, r *Registry) { add(t, r, moved) }, "", "+a -_node_maintenance"},
 		"a failure":      {func(t *testing.T, r *Registry) { update(t, r, "up", health.Critical, "") }, "", "+up=critical -_node_maintenance"},
+		"a new output":   {func(t *testing.T, r *Registry) { update(t, r, "up", health.Passing, "fine") }, "-_node_maintenance", "+up=passing"},
 		"a new instance": {func(t *testing.T, r *Registry) { add(t, r, web("b")) }, "-_node_maintenance", "+b"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

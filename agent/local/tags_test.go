@@ -55,6 +55,7 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 		"file=a start other=x quit start":                           "x",
 		"start register=a other=x quit start quit start register=a": "x",
 		"file=a start other=x quit file=b start":                    "b",
+		"start neighbor=n register=a other=x quit start":            "x",
 		"file=a start other=x quit wait start":                      "a",
 		"file=a start other=x quit down start wait up sync":         "a",
 		"file=a start other=x quit wait down start quit up start":   "a",

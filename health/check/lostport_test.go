@@ -27,6 +27,7 @@ func TestLostPort(t *testing.T) {
 		"no-host":   failure("dial", "192.0.2.1:80", syscall.EHOSTUNREACH),
 		"timeout":   failure("dial", "192.0.2.1:80", os.ErrDeadlineExceeded),
 		"cut":       failure("read", "192.0.2.1:80", syscall.EHOSTUNREACH),
+		"nowhere":   &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED},
 		"elsewhere": failure("dial", "192.0.2.1:81", syscall.ECONNREFUSED),
 	}
 	// Each outcome lasts for 20 s. "known" means that the check has had results before.
@@ -37,6 +38,7 @@ func TestLostPort(t *testing.T) {
 		"up refused":                         true,
 		"up no-host":                         true,
 		"up timeout":                         false,
+		"up nowhere":                         false,
 		"up cut":                             false,
 		"up elsewhere":                       false,
 		"timeout refused":                    false,
