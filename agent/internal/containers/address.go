@@ -40,6 +40,7 @@ type host struct {
 	// uses the host's interfaces.
 	networks []string
 	project  string // Compose project of the agent's container, if any
+	podman   bool   // set if the engine is Podman instead of Docker
 }
 
 // endpoint holds the Docker network and the addresses at which a container's instance can be

@@ -106,6 +106,9 @@ func hasCrashed(c *container, h host, before health.Status) bool {
 		return true
 	case state.Status != exited || state.ExitCode == 0:
 		return false
+	case h.podman && c.hasExitCodeOfStop():
+		// Podman sends no event that tells a deliberate stop from a crash.
+		return false
 	case c.ended.After(state.StartedAt) && state.Error == "":
 		// The agent saw the container end, and saw no deliberate stop, so the container has
 		// crashed. This case does not apply if the container has a start error, because a failed
@@ -113,11 +116,10 @@ func hasCrashed(c *container, h host, before health.Status) bool {
 		return true
 	default:
 		// The agent did not see the container end, so it may also have missed a deliberate stop.
-		unlikeStop := state.OOMKilled || (state.ExitCode != exitKilled && state.ExitCode != exitTerminated)
 		// If only the check of the container's port has failed, that is no evidence of a crash,
 		// because a deliberate stop also closes the port.
 		hadFailed := before == health.Critical && !c.addressSuspect
-		return hadFailed || (before != "" && unlikeStop)
+		return hadFailed || (before != "" && !c.hasExitCodeOfStop())
 	}
 }
 

@@ -13,6 +13,9 @@ const (
 	// requestTimeout is the timeout for one request. It is long, because Docker blocks an
 	// inspection while the container is starting.
 	requestTimeout = 30 * time.Second
+	// optionalTimeout is the timeout for the requests that the agent can do without: those for the
+	// engine's version and for past events.
+	optionalTimeout = time.Second
 	// listInterval is the time between two listings of all containers. A listing reveals most
 	// changes whose events were lost.
 	listInterval = 30 * time.Second
@@ -23,7 +26,8 @@ const (
 	// reconnectDelay is the pause between attempts to connect to Docker. While Docker is
 	// unreachable, the agent also looks for failed port checks at this interval.
 	reconnectDelay = 500 * time.Millisecond
-	// retryInterval is the longest pause before a failed inspection is repeated.
+	// retryInterval is the longest pause before a failed inspection is repeated. It is also the
+	// interval at which the agent looks for failed port checks while it is connected to Docker.
 	retryInterval = 2 * time.Second
 	// steadyStream is how long an event stream must have worked for its end not to count as a
 	// fault. The end of an older stream may be just a proxy's timeout.

@@ -184,7 +184,7 @@ func TestStart(t *testing.T) {
 		took               time.Duration
 		instances, problem string
 	}{
-		"slow":                 {"", time.Second, nil, 3 * time.Second, "a passing", ""},
+		"slow":                 {"", time.Second / 2, nil, 5 * time.Second / 2, "a passing", ""},
 		"absent":               {"", 0, errors.New("no socket"), 0, "", "true no socket"},
 		"hung":                 {"", time.Hour, nil, startWait, "", "true Docker API: no response"},
 		"hung listing":         {"all=1", time.Hour, nil, startWait, "", "true Docker API: no response"},
@@ -304,6 +304,86 @@ func TestPortRecoversWhileTheEngineHangs(t *testing.T) {
 			r.call(func() { r.port.Flaps, r.port.Since = flaps, time.Now() })
 			pass(listInterval + requestTimeout + startWait)
 			r.expect(want, "no response")
+		})
+	}
+}
+
+func TestPortFailsBeforeAHangIsNoticed(t *testing.T) {
+	for name, port := range map[string]local.CheckState{
+		"failing":   {Check: &health.Check{Status: health.Critical}, Flaps: 1},
+		"recovered": {Check: &health.Check{Status: health.Passing}, Flaps: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(r *rig) {
+				r.follow()
+				r.run("a")
+				r.call(func() { r.port = port; r.port.Since = time.Now() })
+				for range 5 { // while Docker responds, only the port's own check decides
+					pass(retryInterval)
+					r.expect("a passing", "")
+				}
+				r.impair("", 5*retryInterval, nil)
+				pass(2 * retryInterval)
+				r.expect("a passing", "")
+				r.call(func() { r.port.Since = time.Now() })
+				pass(2 * retryInterval)
+				r.expect("a critical", "")
+				r.impair("", 0, nil)
+				pass(5 * retryInterval)
+				r.expect("a passing", "")
+			})
+		})
+	}
+}
+
+func TestStopBeginsBeforeTheAgentStarts(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.run("a")
+		r.run("b")
+		r.Stop("a")
+		r.Stop("b")
+		r.Exit("b", 0)
+		pass(stopMargin)
+		r.Start("b", "172.18.0.3")
+		r.follow()
+		r.expect("b passing", "")
+	})
+}
+
+func TestEngineWithoutPastEvents(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.run("a")
+		r.impair("until=", time.Hour, nil)
+		r.follow()
+		r.expect("a passing", "")
+	})
+}
+
+func TestPodmanSignalIsNoStop(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.Podman = true
+		r.follow()
+		r.run("a")
+		r.Reload("a")
+		r.expect("a passing", "")
+	})
+}
+
+func TestExitWithoutStopEvent(t *testing.T) {
+	for _, c := range []struct {
+		podman bool
+		code   int
+		want   string
+	}{{true, exitTerminated, ""}, {true, exitKilled, ""}, {true, 1, "a critical"}, {false, exitKilled, "a critical"}} {
+		withRig(t, func(r *rig) {
+			r.Podman = c.podman
+			r.follow()
+			r.run("a")
+			r.Exit("a", c.code)
+			r.expect(c.want, "")
+			r.impair(anyInspection, time.Hour, nil)
+			r.Remove("a")
+			r.expect("", "")
 		})
 	}
 }
