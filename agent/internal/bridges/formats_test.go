@@ -114,3 +114,35 @@ func TestWhiteSpaceAroundAnAddressIsIgnored(t *testing.T) {
 		t.Errorf("got %q (%v) and %d (%v)", host, hostErr, port, portErr)
 	}
 }
+
+func TestIDOutlastsARestart(t *testing.T) {
+	for format, data := range map[bridge.Format]string{
+		bridge.Curator:   `{"address":"10.0.0.1","port":%d}`,
+		bridge.Serverset: `{"serviceEndpoint":{"host":"10.0.0.1","port":%d}}`,
+		bridge.GRPC:      `{"Addr":"10.0.0.1:%d"}`,
+	} {
+		id := func(name string, port int, owner int64) string {
+			in, err := translate(&bridge.Definition{Name: "b", Format: format, Path: "/s"}, entry{path: "/s/web/" + name, data: fmt.Appendf(nil, data, port), owner: owner})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return in.service.ID
+		}
+		if first := id("member_1", 80, 1); first != id("member_2", 80, 2) || first == id("member_1", 81, 1) {
+			t.Errorf("%s: the ID of an ephemeral entry does not depend on just the address and port", format)
+		}
+		if first := id("member_1", 80, 0); first == id("member_2", 80, 0) || first != id("member_1", 81, 0) {
+			t.Errorf("%s: the ID of a persistent entry does not depend on just its name", format)
+		}
+	}
+}
+
+// The choice must not depend on the order, which differs between a scan and an update.
+func TestNewestEntryOfAnInstanceWins(t *testing.T) {
+	old, tied, newest := &instance{entry: "c", created: 1}, &instance{entry: "a", created: 2}, &instance{entry: "b", created: 2}
+	for _, all := range [][]*instance{{old, tied, newest}, {newest, tied, old}} {
+		if got := (&wanted{byID: map[string][]*instance{"id": all}}).instance("id"); got != newest {
+			t.Errorf("got the entry %s", got.entry)
+		}
+	}
+}

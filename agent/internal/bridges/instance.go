@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -31,7 +32,7 @@ type instance struct {
 	// source identifies who has published the instance: the service name as the client wrote it, or
 	// the Kubernetes namespace. See sourceMeta.
 	source  string
-	created int64 // the zxid that created the znode, or 0
+	created int64 // the zxid or revision that created the znode or etcd key, or 0
 	service catalog.Service
 	check   health.Check
 }
@@ -57,7 +58,13 @@ func translate(d *bridge.Definition, e entry) (*instance, error) {
 	if weight == 0 { // the catalog has no passing weight of 0
 		weight, found.down = 1, cmp.Or(found.down, "weight is 0")
 	}
-	id := fmt.Sprintf("%s-%.8x", name, sha256.Sum256([]byte(d.Prefix()+dir+cmp.Or(found.stableName, e.name()))))
+	// An entry that belongs to a session or lease often gets a new name when its application
+	// restarts. The ID must not depend on that name, because a drain by ID would then end.
+	identity := e.name()
+	if e.owner != 0 {
+		identity = net.JoinHostPort(host, strconv.Itoa(port))
+	}
+	id := fmt.Sprintf("%s-%.8x", name, sha256.Sum256([]byte(d.Prefix()+dir+cmp.Or(found.stableName, identity))))
 	in := &instance{entry: e.path, path: shownPath(e.path), source: source, service: catalog.Service{
 		Node: d.NodeName(), ID: id, Name: name, Tags: tags, Address: host, Port: port,
 		Weights: catalog.Weights{Passing: weight, Warning: 1}, Meta: map[string]string{sourceMeta: source},

@@ -168,6 +168,8 @@ func (src *storeSource) add(s *scan, r row, e entry) {
 		t.instance, t.err = translate(&s.Definition, e)
 		if t.instance != nil && r.node != nil {
 			t.created = r.node.Czxid
+		} else if t.instance != nil {
+			t.created = r.key.CreateRevision
 		}
 	}
 	if src.translated != nil {

@@ -71,11 +71,11 @@ func (w *wanted) replace(entry string, s *scan) bool {
 	return true
 }
 
-// instance returns the newest instance with an ID, or nil. A Dubbo provider that restarts after a crash
-// has two znodes until its old session expires.
+// instance returns the newest instance with an ID, or nil. An application that restarts after a
+// crash has two entries until its old session or lease expires.
 func (w *wanted) instance(id string) (newest *instance) {
 	for _, in := range w.byID[id] {
-		if newest == nil || in.created > newest.created {
+		if newest == nil || in.created > newest.created || (in.created == newest.created && in.entry > newest.entry) {
 			newest = in
 		}
 	}
