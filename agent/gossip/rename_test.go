@@ -179,3 +179,31 @@ func TestClientHasNoPlaceWhileItJoins(t *testing.T) {
 		t.Error("it has joined somebody who says nothing")
 	}
 }
+
+func TestFormerName(t *testing.T) {
+	inVirtualTime(t, func(t testing.TB) {
+		p := open(t, 0)
+		join := func(name, id string, incarnation uint64) {
+			p.table.mu.Lock()
+			defer p.table.mu.Unlock()
+			m := meta{incarnation: incarnation, tags: map[string]string{"id": id}}
+			p.table.joined(name, netip.MustParseAddrPort("192.0.2.1:1"), nil, m, time.Now())
+		}
+		expect := func(when, want string) {
+			if got := p.FormerName("id", "new"); got != want {
+				t.Errorf("%s: got %q, want %q", when, got, want)
+			}
+		}
+		expect("for an unknown node", "")
+		join("old", "id", 1)
+		expect("before gossip reports the rename", "old")
+		join("new", "id", 2)
+		expect("after the rename", "old")
+		join("new", "id", 3)
+		expect("after another restart", "")
+		join("older", "id", 4)
+		join("new", "id", 5)
+		join("older", "another", 6)
+		expect("after another node has taken the name", "")
+	})
+}

@@ -100,3 +100,38 @@ func TestVerifyWithoutContact(t *testing.T) {
 		})
 	}
 }
+
+// A server that has forgotten a failed member accepts any old gossip about it.
+func TestVerifyAfterAnAbsence(t *testing.T) {
+	for name, c := range map[string]struct {
+		absence            time.Duration
+		restarted, trusted bool
+	}{
+		"short":     {absence: DefaultTiming().PushPullInterval - time.Second, trusted: true},
+		"long":      {absence: DefaultTiming().PushPullInterval},
+		"restarted": {absence: time.Hour, restarted: true, trusted: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRumor(t, func(t testing.TB, server, client *node, rumor *Member) {
+				server.Verify(rumor)
+				time.Sleep(rumorTime)
+				server.table.mu.Lock()
+				r := server.table.records[client.name]
+				m := r.meta
+				if c.restarted {
+					m.incarnation++
+				}
+				server.table.died(client.name, time.Now().Add(-c.absence))
+				server.table.joined(client.name, r.addrPort(), r.raw, m, time.Now())
+				server.table.mu.Unlock()
+				if got := server.Verify(rumor); got != c.trusted {
+					t.Errorf("Verify returns %t before a state exchange", got)
+				}
+				time.Sleep(20 * lanLatency)
+				if !server.Verify(rumor) {
+					t.Error("the member is not verified after a state exchange")
+				}
+			})
+		})
+	}
+}
