@@ -114,6 +114,14 @@ func (t Table) DrainsOf(s *catalog.Service) []*Drain {
 	return slices.DeleteFunc(both, func(d *Drain) bool { return d == nil })
 }
 
+// NodeDrain returns the drain of a whole node, or nil.
+func (t Table) NodeDrain(node string) *Drain {
+	if t.drains.empty() {
+		return nil
+	}
+	return t.drains.get(DrainTarget{Node: node})
+}
+
 // TrafficIndex returns the Raft index of the last change to any drain or traffic policy.
 func (t Table) TrafficIndex(w *mvcc.Watch) uint64 { return t.mark(markTraffic, w) }
 

@@ -58,6 +58,9 @@ func (s *Store) execute(ctx context.Context, r request) (state.Result, error) {
 			return h.run(s, ctx, r)
 		}
 	}
+	if moves := s.drainMoves(r.cmd); moves != nil {
+		return s.proposeRename(ctx, r, moves)
+	}
 	return s.propose(ctx, r.entry)
 }
 

@@ -61,6 +61,9 @@ type Config struct {
 	Reset Reset
 	// Admit rejects an encoded command that some server could not apply. It may be nil.
 	Admit func(command []byte) error
+	// FormerName returns the name under which gossip knew a node ID before the node took name, or
+	// "". It may be nil.
+	FormerName func(id, name string) string
 	// Sessions tracks session TTLs while this server is the leader.
 	Sessions Sessions
 	// SharedTimers runs the timers of shared nodes while this server is the leader.
