@@ -11,10 +11,11 @@ import (
 // exceptions returns the kinds of clients in r that may still use an old instance list even if
 // r.Confirmed is set:
 //
-// Clients that ignore health get drained instances too, because they read the catalog endpoint or
-// send passing=false. The server still waits until they have the latest response, because they may
-// filter the instances themselves. The other kinds are clients whose token is denied, xDS clients
-// that are disconnected, and clients that no agent can observe.
+// Clients that ignore health get unavailable instances too: the catalog endpoint returns all of
+// them, and passing=false returns those that are not drained. The server still waits until these
+// clients have the latest response, because they may filter the instances themselves. The other
+// kinds are clients whose token is denied, xDS clients that are disconnected, and clients that no
+// agent can observe.
 //
 // exceptions appends its second argument, which comes from [bridgedClients].
 func exceptions(r *consumer.Result, bridged []consumer.Exception) (found []consumer.Exception) {

@@ -80,6 +80,42 @@ func TestPassingFalse(t *testing.T) {
 	})
 }
 
+func TestPassingFalseGetsNoDrainedInstance(t *testing.T) {
+	instance := func(id string) health.Entry {
+		return health.Entry{Node: &catalog.Node{Name: "n"}, Service: &catalog.Service{ID: id}}
+	}
+	healthy, drained, failed := instance("1"), instance("2"), instance("3")
+	drained.Reweighted, failed.Checks = true, []*health.Check{{Status: health.Critical}}
+	for _, c := range []struct {
+		entries      []health.Entry
+		passingFalse bool
+		want         string
+	}{
+		{[]health.Entry{healthy, drained}, true, "current"},
+		{[]health.Entry{failed, drained}, true, "ignores-health"},
+		{[]health.Entry{healthy, drained}, false, "ignores-health"},
+	} {
+		table, l := NewTable(nil), lookup(consumer.HTTP, 1, "web")
+		l.IgnoresHealth, l.PassingFalse = true, c.passingFalse
+		table.Served(l, at(2), false, 0)
+		expectStates(t, table, describe(&consumer.Request{Idle: testIdle}, c.entries, at(2)).target, c.want)
+	}
+}
+
+func TestAddressesOutlastTheirTTL(t *testing.T) {
+	const ttl = 5 * time.Second
+	for channel, want := range map[consumer.Channel]time.Duration{consumer.DNSAddresses: ttl + testIdle, consumer.DNSServices: ttl} {
+		synctest.Test(t, func(t *testing.T) {
+			table, l := NewTable(nil), lookup(channel, 1, "web")
+			table.Served(l, at(1), false, ttl)
+			table.Served(l, at(2), false, ttl)
+			if got := table.list("web", needs(2), true).Cached; got.Round(time.Second) != want {
+				t.Errorf("%s: the old answer may be in use for %v, want %v", channel, got, want)
+			}
+		})
+	}
+}
+
 func TestUnheededChangeOfTheChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table, all, woken := NewTable(nil), lookup(consumer.HTTP, 1, ""), 0

@@ -137,7 +137,7 @@ func TestQueriesOfOneClient(t *testing.T) {
 
 func TestCachedAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		table, l := NewTable(nil), lookup(consumer.DNSAddresses, 1, "web")
+		table, l := NewTable(nil), lookup(consumer.DNSServices, 1, "web")
 		table.Served(l, at(1), false, time.Minute)
 		for _, want := range []time.Duration{40 * time.Second, 20 * time.Second, 0, 0} {
 			time.Sleep(20 * time.Second)

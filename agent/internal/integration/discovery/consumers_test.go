@@ -206,7 +206,7 @@ func TestConsumersWaitOutlastsTTLAndGrace(t *testing.T) {
 		expectConsumers(t, waitFor(t, a, "web-1", time.Second), false, "current", "unknown "+a.Name+": they may cache")
 		options := client.ConsumerOptions{ID: "web-1", Wait: time.Minute, Grace: 4 * time.Second}
 		expectConsumers(t, consumersAt(t, a, api.Config{}, options), true, "current")
-		if took := time.Since(began); took < 24*time.Second || took > 25*time.Second {
+		if took := time.Since(began); took < consumerIdle+24*time.Second || took > consumerIdle+25*time.Second {
 			t.Errorf("confirmed after %v", took)
 		}
 
