@@ -14,7 +14,7 @@ import (
 // serveXDS connects the xDS front end to its port.
 func serveXDS(p *process, port *clientPort, auth *accessControl, s *store.Store, consumers consumer.Recorder) {
 	c := xds.Config{
-		Store: s.Discovery(), Budget: p.budget, Audit: p.audit, Zone: p.config.Zone(), Count: p.telemetry.Count, Logger: port.logger,
+		Store: s.Discovery(), Budget: p.budget, Audit: p.audit, Zone: p.config.Zone(), Host: p.config.AdvertiseAddr, Count: p.telemetry.Count, Logger: port.logger,
 		Consumers: consumers,
 		Settings: func() xds.Settings {
 			settings := xds.Settings{OnlyPassing: p.reload.running.Load().DNS.OnlyPassing}

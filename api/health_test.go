@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,4 +67,19 @@ func TestReadHealth(t *testing.T) {
 		{request: "GET /v1/health/state/any?filter=v1+in+ServiceTags", status: 200, body: "[" + upText + "]"},
 	})
 	checkHeaders(t, do(t, h, "GET /v1/health/state/any?stale", ""), map[string]string{"X-Consul-Index": "7", "X-Consul-Effective-Consistency": "leader"})
+}
+
+func TestPassingFalseOmitsDrainedInstances(t *testing.T) {
+	drained := *webB
+	drained.Weights.Passing = 0
+	m := newMocks()
+	m.health.service = func(context.Context, mvcc.ReadOptions, *health.ServiceQuery) ([]health.Entry, mvcc.Meta, error) {
+		return []health.Entry{{Node: nodeB, Service: &drained, Reweighted: true}}, here, nil
+	}
+	h := m.handler(t)
+	for query, omitted := range map[string]bool{"passing=false": true, "": false, "passing=false&filter=Node.Node+==+b": false} {
+		if got := do(t, h, "GET /v1/health/service/web?"+query, "").Body.String(); strings.Contains(got, drained.ID) == omitted {
+			t.Errorf("?%s: got %s", query, got)
+		}
+	}
 }

@@ -51,8 +51,7 @@ func pickService(entries []health.Entry, n int, caller health.Caller) []health.E
 // pickFound randomly selects up to n of the instances that a prepared query found. If the query
 // sorts by distance, the selected instances keep that order, and a positive limit restricts the
 // selection to that many of the nearest instances. Otherwise a positive limit only caps n.
-func pickFound(found *prepared.Found, entries []*health.Entry, n, limit int) []*health.Entry {
-	caller := found.Caller()
+func pickFound(found *prepared.Found, caller health.Caller, entries []*health.Entry, n, limit int) []*health.Entry {
 	if limit > 0 && limit < len(entries) {
 		if found.Distances == nil {
 			n = min(n, limit)

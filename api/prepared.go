@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -235,10 +236,12 @@ func executeQuery(c *call) (any, error) {
 	}
 	c.setMeta(meta, true)
 	found = new(*found) // copy the shared result before changing it
-	found.Entries = health.Publish(found.Entries, found.Caller())
-	entries := found.Ordered(rand.Shuffle)
+	caller := found.Caller()
+	caller.Host = c.h.Config.Host
+	found.Entries = health.Publish(found.Entries, caller)
+	entries := slices.DeleteFunc(found.Ordered(rand.Shuffle), func(e *health.Entry) bool { return e.IsInternalToOtherHost(caller.Host) })
 	if pick > 0 {
-		entries = pickFound(found, entries, pick, limit)
+		entries = pickFound(found, caller, entries, pick, limit)
 	} else if limit > 0 && limit < len(entries) {
 		entries = entries[:limit]
 	}

@@ -49,6 +49,8 @@ type bodyKey struct {
 	// sorting. Callers whose ACLs show them different rows get different epochs, and so never share
 	// a body.
 	epoch, orderEpoch uint64
+	// ownTool is set for Muster's commands and the Web UI, which see more rows; see [call.host].
+	ownTool bool
 }
 
 // clone returns a copy of the key with its own strings, so that a cache entry does not keep the
@@ -107,7 +109,7 @@ var bodyNeutralParams = []string{"index", "wait", "stale", "consistent", "leader
 
 // key returns the request's cache key.
 func (c *call) key() bodyKey {
-	key := bodyKey{pattern: c.route.pattern, rest: c.rest}
+	key := bodyKey{pattern: c.route.pattern, rest: c.rest, ownTool: c.isOwnTool()}
 	count := 0
 	for name := range c.query {
 		if !slices.Contains(bodyNeutralParams, name) {

@@ -14,7 +14,7 @@ spring:
       discovery:
         acl-token: ${MUSTER_HTTP_TOKEN:}
         prefer-ip-address: true
-        query-passing: true # otherwise drained and failing instances get calls
+        query-passing: true # otherwise failing instances get calls
         consistency-mode: stale # otherwise calls fail while the servers are down
     loadbalancer:
       configurations: weighted # follows "muster traffic set -weight-meta=weight"

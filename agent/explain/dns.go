@@ -180,6 +180,8 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		case !verdict.Answered && (x.Query == "" || !taken):
 			shown.Verdict = verdict
 			shown.Reason = checksText(entry, verdict.Checks)
+		case entry.IsInternalToOtherHost(e.Host):
+			shown.Reason = internalAddressText
 		case !taken:
 			shown.Reason = without
 		case standby[nameOf(entry)] != "":

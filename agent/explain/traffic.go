@@ -71,7 +71,7 @@ func (x *explanation) distribute(instances []state.Reason) {
 		entries[i] = *entryOf(&instances[i])
 		x.percentages = x.percentages || entries[i].Group != 0
 	}
-	caller := health.Caller{OnlyPassing: x.onlyPassing}
+	caller := health.Caller{Host: x.Host, OnlyPassing: x.onlyPassing}
 	if !x.remote {
 		caller.Zone = x.Zone
 	}

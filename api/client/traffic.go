@@ -185,7 +185,8 @@ type InstanceShare struct {
 	// is its fraction of the traffic, from 0 to 1.
 	Weight int
 	Share  float64
-	// Reason is "serving", "other-zone", "no-remainder", "last-resort", "unhealthy" or "drained".
+	// Reason is "serving", "other-zone", "no-remainder", "last-resort", "unhealthy", "drained" or
+	// "unreachable".
 	Reason string
 	// Tier is 1 for the instances that get traffic, and 0 for excluded instances. Higher tiers are
 	// fallbacks for callers that cannot reach the lower tiers. Agents before release 0.10 omit

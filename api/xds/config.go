@@ -8,6 +8,7 @@ package xds
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 
 	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/agent/memory"
@@ -25,6 +26,8 @@ type Config struct {
 	Store Store
 	// Zone is the zone that is assumed for clients that do not send their own. It may be empty.
 	Zone string
+	// Host is the agent's advertised address; see [health.Caller.Host].
+	Host netip.Addr
 	// Settings returns the current settings.
 	Settings func() Settings
 	// Resolve returns the permissions of a token. It is nil if ACLs are disabled.

@@ -40,19 +40,19 @@ func addressOf(e *health.Entry, portName string) (netip.AddrPort, string) {
 	return netip.AddrPort{}, "its address is a host name"
 }
 
-// endpointsOf returns the endpoints for a caller in zone. Their addresses are distinct, their
+// endpointsOf returns the endpoints for a caller. Their addresses are distinct, their
 // weights are positive and sum to at most 32 bits, and their priorities have no gaps. Clients would
 // reject the whole list if it contained a host name, a duplicate address, a zero weight or a gap in
 // the priorities.
-func endpointsOf(entries []health.Entry, onlyPassing bool, zone, portName string) []endpoint {
+func endpointsOf(entries []health.Entry, caller health.Caller) []endpoint {
 	var out []endpoint
 	places := map[netip.AddrPort]int{}
-	caller := health.Caller{Zone: zone, Port: portName, OnlyPassing: onlyPassing, Reaches: func(e *health.Entry) bool { return Omits(e) == "" }}
+	caller.Reaches = func(e *health.Entry) bool { return Omits(e) == "" }
 	priority := uint32(0)
 	for _, tier := range health.Distribute(entries, caller).Tiers {
 		before := len(out)
 		for _, s := range tier {
-			address, _ := addressOf(s.Entry, portName)
+			address, _ := addressOf(s.Entry, caller.Port)
 			e := endpoint{address, strings.ToValidUTF8(s.Entry.Zone(), "?"), priority, uint64(max(s.Weight, 1))}
 			switch at, duplicate := places[address]; {
 			case !duplicate:

@@ -2,6 +2,7 @@ package xds
 
 import (
 	"math"
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -44,7 +45,7 @@ func TestAssignments(t *testing.T) {
 		{"unusable in the caller's zone", "b", "0/a/1=1[1]", entries{entry("", 1, 1, "a"), entry("host", 2, 1, "b")}},
 	} {
 		var a eds.ClusterLoadAssignment
-		if err := encodeAssignment("web", plain, endpointsOf(tt.entries, false, tt.caller, "")).UnmarshalTo(&a); err != nil {
+		if err := encodeAssignment("web", plain, endpointsOf(tt.entries, health.Caller{Zone: tt.caller})).UnmarshalTo(&a); err != nil {
 			t.Fatal(err)
 		}
 		if got := xdstest.Describe(t, &a); got != tt.want {
@@ -67,7 +68,7 @@ func TestDialects(t *testing.T) {
 		{"gRPC Go", "", "", nil},
 	} {
 		var a eds.ClusterLoadAssignment
-		if err := encodeAssignment("web", dialectOf(tt.userAgent), endpointsOf(tt.entries, false, tt.zone, "")).UnmarshalTo(&a); err != nil {
+		if err := encodeAssignment("web", dialectOf(tt.userAgent), endpointsOf(tt.entries, health.Caller{Zone: tt.zone})).UnmarshalTo(&a); err != nil {
 			t.Fatal(err)
 		}
 		if got := xdstest.Describe(t, &a); got != tt.want {
@@ -78,7 +79,7 @@ func TestDialects(t *testing.T) {
 
 func TestWeightsFit32Bits(t *testing.T) {
 	entries := append(slices.Repeat([]health.Entry{entry("", 1, catalog.MaxWeight, "")}, 70_000), entry("", 2, 1, ""))
-	if got := endpointsOf(entries, false, "", ""); len(got) != 2 || got[1].weight != 1 || got[0].weight >= math.MaxUint32 || got[0].weight < 1<<30 {
+	if got := endpointsOf(entries, health.Caller{}); len(got) != 2 || got[1].weight != 1 || got[0].weight >= math.MaxUint32 || got[0].weight < 1<<30 {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -95,6 +96,16 @@ func TestResourceNamesWithAPort(t *testing.T) {
 	} {
 		if rest, port := cutPort(name); [2]string{rest, port} != want {
 			t.Errorf("%s: got %q and %q, want %q", name, rest, port, want)
+		}
+	}
+}
+
+func TestInternalAddressOfAnotherHost(t *testing.T) {
+	e := entry("172.18.0.2", 80, 1, "")
+	e.Service.Meta = map[string]string{health.HostOnlyMeta: "172.18.0.0/16"}
+	for host, want := range map[string]int{"10.0.0.1": 1, "10.0.0.2": 0} {
+		if got := endpointsOf([]health.Entry{e}, health.Caller{Host: netip.MustParseAddr(host)}); len(got) != want {
+			t.Errorf("at %s: got %v", host, got)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -53,6 +54,7 @@ type update struct {
 // feeds holds the feeds that have subscribers.
 type feeds struct {
 	store    Store
+	host     netip.Addr
 	settings func() Settings
 	running  sync.WaitGroup
 
@@ -61,7 +63,7 @@ type feeds struct {
 }
 
 func newFeeds(c Config) *feeds {
-	return &feeds{store: c.Store, settings: c.Settings, byKey: map[feedKey]*feed{}}
+	return &feeds{store: c.Store, host: c.Host, settings: c.Settings, byKey: map[feedKey]*feed{}}
 }
 
 // subscribe returns the feed for key, and starts it if necessary. The feed signals each update with
@@ -176,7 +178,7 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 			backoff.Sleep(ctx, retryDelay)
 		default:
 			o.Index, o.Wait, generation = meta.Index, queryWait, meta.Generation
-			found := endpointsOf(entries, settings.OnlyPassing, f.key.zone, portName)
+			found := endpointsOf(entries, health.Caller{Zone: f.key.zone, Host: all.host, Port: portName, OnlyPassing: settings.OnlyPassing})
 			all.publish(f, &update{assignment: encodeAssignment(f.key.name, f.key.dialect, found), version: consumer.VersionOf(meta), filtered: meta.Filtered})
 		}
 	}
@@ -210,7 +212,7 @@ func (all *feeds) read(ctx context.Context, o mvcc.ReadOptions, published mvcc.G
 	}
 	// The leader could not confirm the result. Publish the feed's first result anyway, unless it
 	// has no endpoints, because a new client is better off with old endpoints than with none.
-	if o.Index == 0 && mvcc.CodeOf(err) != mvcc.Denied && len(endpointsOf(entries, false, "", "")) > 0 {
+	if o.Index == 0 && mvcc.CodeOf(err) != mvcc.Denied && len(endpointsOf(entries, health.Caller{Host: all.host})) > 0 {
 		return entries, meta, nil
 	}
 	return nil, meta, err

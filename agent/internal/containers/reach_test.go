@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/health"
 )
 
 func TestIsOutOfReach(t *testing.T) {
@@ -34,6 +35,21 @@ func TestIsOutOfReach(t *testing.T) {
 		d := play(t, append(c.steps, func(s *scene) { self.Addr = s.host.node })...)
 		if got := IsOutOfReach(&d.instance.Service, self.Addr, slices.Values([]gossip.Member{self, c.other})); got != c.want {
 			t.Errorf("%s: got %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+func TestOnlyAnUnchosenInternalAddressIsHostOnly(t *testing.T) {
+	for name, c := range map[string]struct {
+		steps []step
+		want  string
+	}{
+		"unpublished": {nil, "172.18.0.0/24"},
+		"published":   {[]step{published("0.0.0.0")}, ""},
+		"chosen":      {[]step{label(labelNetwork, "default")}, ""},
+	} {
+		if got := play(t, c.steps...).instance.Service.Meta[health.HostOnlyMeta]; got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }

@@ -28,7 +28,7 @@ const (
 // themselves.
 var (
 	kindIgnoresHealth = declare(kind{code: "client-ignores-health", severity: warning, check: checkClient, deliberate: true,
-		summary: "has a client that sends passing=false, and so gets failing and drained instances",
+		summary: "has a client that sends passing=false, and so gets failing instances",
 		fix:     "In Spring Cloud, set spring.cloud.consul.discovery.query-passing=true. Other clients should send passing=true, unless they read the checks.",
 		command: "muster consumers SERVICE"})
 	kindXDSRejected = declare(kind{code: "xds-rejected", severity: warning, check: checkClient,

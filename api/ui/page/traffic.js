@@ -14,7 +14,7 @@ const previewPause = 300; // milliseconds between previews while typing
 
 export const zoneOf = (e) => e.Service.Locality?.Zone || e.Node.Locality?.Zone;
 
-const standby = { drained: 'excluded', 'other-zone': 'other zone', 'no-remainder': 'standby', unhealthy: '' };
+const standby = { drained: 'excluded', 'other-zone': 'other zone', 'no-remainder': 'standby', unhealthy: '', unreachable: 'unreachable' };
 
 // hasOwnWeights reports whether the instances' weights are numbers that users have set, rather than
 // numbers derived from a policy's percentages or zone preference.

@@ -119,7 +119,7 @@ func (r *consumersRunner) Run(streams cli.Streams, args []string) error {
 	} else {
 		r.print(streams, result, time.Since(began))
 	}
-	warnOfConsumers(streams.Err, result)
+	warnOfConsumers(streams.Err, result, false)
 	if err == nil && r.wait > 0 && !result.Confirmed {
 		return cli.ExitStatus(exitUnconfirmed)
 	}

@@ -1,6 +1,7 @@
 package catalogcmd
 
 import (
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/api/client"
 )
 
 func TestDrain(t *testing.T) {
@@ -174,6 +176,30 @@ func runDrainSteps(t *testing.T, a *agenttest.Agent, steps ...drainStep) {
 		r := runLine("", slices.Insert(words, at, "-http-addr="+a.HTTP)...)
 		if got := strings.Join(strings.Fields(r.Out+r.Err), " "); r.Code != step.code || !strings.Contains(got, step.want) {
 			t.Errorf("%s: got %d %q, want %d %q", step.line, r.Code, got, step.code, step.want)
+		}
+	}
+}
+
+func TestDrainOfABridgeWarns(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t)
+	a.Put(t, "/v1/bridge/old", `{"Format": "dubbo", "Path": "/dubbo"}`)
+	a.Put(t, "/v1/catalog/register", `{"Node": "bridge-host", "Address": "10.0.0.1"}`)
+	runDrainSteps(t, a, drainStep{"drain -node=bridge-old", "out of service in ZooKeeper", 0})
+	r := new(drainRunner)
+	flags := flag.NewFlagSet("", flag.ContinueOnError)
+	r.Define(flags)
+	if err := flags.Parse([]string{"-http-addr=" + a.HTTP}); err != nil || r.isBridge("bridge-host") || r.isBridge("host") {
+		t.Error("an ordinary node counts as a bridge", err)
+	}
+}
+
+func TestDrainWarnsOnlyOfAffectedCallers(t *testing.T) {
+	for state, want := range map[string]bool{"current": false, "ignores-health": true} {
+		var out strings.Builder
+		warnOfConsumers(&out, &client.Consumers{Consumers: []client.Consumer{{State: state, PassingFalse: true}}}, true)
+		if (out.Len() > 0) != want {
+			t.Errorf("%s: got %q", state, &out)
 		}
 	}
 }

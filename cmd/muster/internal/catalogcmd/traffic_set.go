@@ -47,9 +47,7 @@ is relative and applies to each instance.
 
 Load balancers that use DNS follow both percentages and weights if they look up the name
 SERVICE.weighted.consul. Clients that use the Kratos or Spring Cloud framework see the
-weights only if you set -weight-meta, and Traefik only if you set -weight-tag. Clients
-that send passing=false in their health queries keep calling excluded instances, so the
-command lists those clients.
+weights only if you set -weight-meta, and Traefik only if you set -weight-tag.
 
 To replace the whole policy instead of one rule, pass the policy as DATA. DATA is JSON,
 @FILE to read a file, or - to read standard input. If DATA omits the field WeightMeta or
@@ -227,9 +225,6 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 	}
 	if weighted && !r.hadWeights {
 		hintAtClients(streams.Err, state.policy)
-	}
-	if hasData || r.setsRule() {
-		r.warnOfCallers(streams.Err, service)
 	}
 	return nil
 }
