@@ -21,7 +21,7 @@ func TestDrainFollowsARenamedNode(t *testing.T) {
 	nodeOp := func(verb catalog.Verb) *health.Transaction {
 		node := register("new", id).Node
 		node.ModifyIndex = 1
-		return &health.Transaction{Ops: []health.TxnOp{{Node: &catalog.NodeOp{Verb: verb, Node: node}}}}
+		return &health.Transaction{Ops: []health.TxnOp{{}, {Node: &catalog.NodeOp{Verb: verb, Node: node}}}}
 	}
 	rename, orphan := register("new", id), health.Check{ID: "up", Name: "up", ServiceID: "missing"}
 	skipping := register("new", id)

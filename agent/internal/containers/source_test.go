@@ -336,6 +336,21 @@ func TestPortFailsBeforeAHangIsNoticed(t *testing.T) {
 	}
 }
 
+func TestFirstResultOfAPortNeedsNoInspection(t *testing.T) {
+	for flaps, status := range []health.Status{health.Critical, health.Passing} {
+		withRig(t, func(r *rig) {
+			r.follow()
+			r.run("a")
+			r.impair(anyInspection, 0, errors.New("inspected"))
+			r.call(func() {
+				r.port = local.CheckState{Check: &health.Check{Status: status}, Flaps: flaps, Since: time.Now()}
+			})
+			pass(3 * retryInterval)
+			r.expect("a passing", "")
+		})
+	}
+}
+
 func TestStopBeginsBeforeTheAgentStarts(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.run("a")
