@@ -19,3 +19,14 @@ func TestSpellingsOfBooleans(t *testing.T) {
 		t.Errorf("got %d %s", w.Code, w.Body)
 	}
 }
+
+func TestWordsThatTurnARecursiveDeletionOff(t *testing.T) {
+	for word, recursive := range map[string]bool{"no": false, "N": false, "Off": false, "false": false, "": true, "yes": true} {
+		g := newGuarded(t)
+		g.ok("PUT /v1/kv/jobs/10", "x")
+		g.ok("DELETE /v1/kv/jobs/1?recurse="+word, "")
+		if w := g.ask(root, "GET /v1/kv/jobs/10", ""); (w.Code == http.StatusNotFound) != recursive {
+			t.Errorf("recurse=%s: a read of the other key got status %d", word, w.Code)
+		}
+	}
+}
