@@ -298,6 +298,12 @@ func TestGateway(t *testing.T) {
 		{"POST /v3/kv/put", `{"key": "not base64!"}`, 400, "not base64!"},
 		{"POST /v3/kv/put", "\ufeff{}", 400, "byte order mark"},
 		{"POST /v3/kv/put", `{"key": "` + strings.Repeat("A", 2_800_000), 400, "request is too large"},
+		{"POST /v3/kv/txn", `{"compare": [{"key": "YQ==", "result": "NOTEQUAL"}]}`, 400, "NOTEQUAL"},
+		{"POST /v3/kv/txn", `{"compare": [{"key": "YQ==", "target": "MOD_REVISION"}]}`, 400, "MOD_REVISION"},
+		{"POST /v3/kv/txn", `{"success": [{"request_txn": {"compare": [{"key": "YQ==", "result": "less"}]}}]}`, 400, "less"},
+		{"POST /v3/kv/txn", `{"failure": [{"requestTxn": {"compare": [{"key": "YQ==", "target": "value"}]}}]}`, 400, "value"},
+		{"POST /v3/kv/txn", `{"compare": [{"key": "YQ==", "result": "equal", "target": "version", "version": 1, "note": 1}]}`, 200, `"succeeded":true`},
+		{"POST /v3/kv/txn", `{"compare": [{"key": "YQ==", "result": "GREATER", "target": 2}, {"key": "Yg==", "result": ""}]}`, 200, `"succeeded":true`},
 		{"POST /v3/watch", `{`, 400, `"grpc_code":3`},
 		{"POST /v3/auth/enable", "", 501, "acl.enabled"},
 	} {
