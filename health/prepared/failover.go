@@ -62,15 +62,21 @@ func (f *Failover) Enabled() bool { return f.NearestN > 0 || len(f.Datacenters)+
 func (f *Failover) Order(known []string) []string {
 	n := min(max(f.NearestN, 0), len(known))
 	order, rest := slices.Clone(known[:n]), known[n:]
-	for _, name := range f.Datacenters {
+	for _, name := range f.Listed() {
 		if slices.Contains(rest, name) {
 			order = append(order, name)
 		}
 	}
+	return order
+}
+
+// Listed returns the datacenters that f selects by name, in the configured order.
+func (f *Failover) Listed() []string {
+	names := slices.Clone(f.Datacenters)
 	for _, t := range f.Targets {
-		if t.Peer == "" && slices.Contains(rest, t.Datacenter) {
-			order = append(order, t.Datacenter)
+		if t.Peer == "" {
+			names = append(names, t.Datacenter)
 		}
 	}
-	return order
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
 }

@@ -26,7 +26,7 @@ type Found struct {
 	// of failover datacenters that were tried.
 	Datacenter string `codec:"Datacenter,omitempty"`
 	Failovers  int    `codec:"Failovers,omitempty"`
-	// Failures lists the failover datacenters that were tried and gave no result. See [Found.Err].
+	// Failures lists the failover datacenters that are unknown or did not respond. See [Found.Err].
 	Failures []Failure `codec:"Failures,omitempty"`
 	// Volatile is set if the result depends on other datacenters. It can then change although its
 	// index stays the same.

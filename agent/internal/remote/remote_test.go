@@ -278,3 +278,25 @@ func FuzzUnwrap(f *testing.F) {
 		}
 	})
 }
+
+// An unknown datacenter may have instances, so an empty result would be a guess.
+func TestFailoverToAnUnknownDatacenter(t *testing.T) {
+	for _, tt := range []struct {
+		failover prepared.Failover
+		fails    bool
+	}{
+		{prepared.Failover{Datacenters: []string{"dc2", "dc9"}}, true},
+		{prepared.Failover{Targets: []prepared.Target{{Datacenter: "dc9"}}}, true},
+		{prepared.Failover{Datacenters: []string{"dc1", "", "dc2"}}, false},
+		{prepared.Failover{Targets: []prepared.Target{{Peer: "p", Datacenter: "dc9"}, {}}}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w, g := newFake(t)
+			w.serve = func(context.Context, *rpc.QueryRequest) any { return &prepared.Found{} }
+			got, _ := g.Failover(t.Context(), mvcc.ReadOptions{}, &prepared.Query{Service: prepared.Service{Service: "web", Failover: tt.failover}})
+			if err := got.Err(); (err != nil) != tt.fails || (tt.fails && !strings.Contains(err.Error(), `"dc9"`)) {
+				t.Errorf("%+v: the error is %v", tt.failover, err)
+			}
+		})
+	}
+}
