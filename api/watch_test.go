@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -255,5 +256,18 @@ func TestIdleFeedKeepsFewComments(t *testing.T) {
 	}
 	if want := maxJoinBacklog / commentBytes; kept != want {
 		t.Errorf("%d comments are kept after a day, want %d", kept, want)
+	}
+}
+
+func TestInstancesInAStreamHaveDistinctNames(t *testing.T) {
+	for want, s := range map[string]*catalog.Service{
+		"n1/web-1":  {Node: "n1", ID: "web-1"},
+		"a/b/c":     {Node: "a", ID: "b/c"},
+		"a%2Fb/c":   {Node: "a/b", ID: "c"},
+		"a%252Fb/c": {Node: "a%2Fb", ID: "c"},
+	} {
+		if rows := new(rowFilter).selected(&health.Rows{Entries: []health.Entry{{Service: s}}}); rows[0].name != want {
+			t.Errorf("got %q, want %q", rows[0].name, want)
+		}
 	}
 }

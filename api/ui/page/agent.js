@@ -34,6 +34,9 @@ export const tellLost = () => tell({ lost: connection.lost || Date.now() });
 // name escapes any string for use as an element of a URL path.
 export const name = encodeURIComponent;
 
+// instanceKey identifies an instance in the same way as a change stream does.
+export const instanceKey = (node, id) => `${node.replace(/[%/]/g, encodeURIComponent)}/${id}`;
+
 // remote is the selected datacenter, or '' for the agent's own.
 export const remote = new URLSearchParams(window.location.search).get('dc') || '';
 
