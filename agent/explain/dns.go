@@ -25,6 +25,9 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	if err != nil {
 		return nil, mvcc.Meta{}, &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
 	}
+	if strings.Contains(x.Service, ".") {
+		seen.restart(ctx, x.Service)
+	}
 	out := &api.DNSReasons{Agent: e.Node, Name: x.Name, Type: x.Type, Code: x.Code, Text: x.Text, TTLFrom: x.TTL, Service: x.Service,
 		Answers: []api.DNSRecord{}, Replies: []api.DNSReply{}, Instances: []*api.DNSInstance{}}
 	for _, r := range x.Answers {

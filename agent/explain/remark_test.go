@@ -13,7 +13,10 @@ func TestRemark(t *testing.T) {
 		{"web", "db.example.com", `its address "db.example.com" is a hostname`},
 		{"web", "10.0.0.1:80", ""},
 		{"web", "", ""},
-		{"api.v2", "10.0.0.1", `the service cannot be resolved through DNS: its name "api.v2" has a dot: DNS interprets it as service "v2" with the tag "api"`},
+		{"api.v2", "10.0.0.1", `its name "api.v2" has a dot, so DNS resolves it only while no service is named "v2"`},
+		{"api..v2", "10.0.0.1", "the service cannot be resolved through DNS: its name has an empty DNS label"},
+		{strings.Repeat("x", 63), "10.0.0.1", ""},
+		{"api." + strings.Repeat("x", 64), "10.0.0.1", "the service cannot be resolved through DNS: its name has a DNS label of 64 bytes"},
 	} {
 		got := remark(&api.InstanceReasons{Service: c.service, Address: c.address})
 		if !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {

@@ -92,6 +92,14 @@ func (s *intersectedLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any)
 	return answer, s.meta, nil
 }
 
+// restart makes the instances of a service the result for the queried name. A service with a dot in
+// its name needs that, because the DNS server's first query was for a tag of another service.
+func (s *intersectedLookup) restart(ctx context.Context, service string) {
+	s.first = nil
+	clear(s.answers)
+	_, _, _ = s.Read(ctx, s.options, &health.ServiceQuery{Service: service}) // Read records its errors in s
+}
+
 // readAsCaller runs a query with the caller's token. If the local datacenter's servers do not
 // respond, it instead takes the DNS server's cached result, and removes what the caller may not
 // read.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/api"
@@ -83,11 +84,11 @@ func replaceServiceToken(s *local.InstanceState) string {
 	return fmt.Sprintf(`create a token with "muster acl token create -service-identity=%s", and %s`, safeName(s.Service.Name), use)
 }
 
-// safeName returns name for use in a suggested shell command. If the name is not a valid DNS name,
+// safeName returns name for use in a suggested shell command. If the name is not a valid DNS label,
 // it returns the placeholder NAME instead, because such a name is not a valid ACL identity and may
 // be unsafe in a shell.
 func safeName(name string) string {
-	if catalog.NotInDNS(name) != "" {
+	if catalog.NotInDNS(name) != "" || strings.Contains(name, ".") {
 		return "NAME"
 	}
 	return name

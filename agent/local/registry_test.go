@@ -91,7 +91,7 @@ func TestHopelessChecks(t *testing.T) {
 func TestNamesThatDNSCannotAskFor(t *testing.T) {
 	var log safeLog
 	r := open(t, Config{Logger: log.logger()})
-	for name, warned := range map[string]bool{"web": false, "web_app": false, "api.v2": true, strings.Repeat("x", 64): true} {
+	for name, warned := range map[string]bool{"web": false, "web_app": false, "api.v2": false, strings.Repeat("x", 64): true} {
 		add(t, r, check.Registration{Service: catalog.Service{Name: name}})
 		if text := log.take(); strings.Contains(text, logNotInDNS) != warned {
 			t.Errorf("%s: the log says %q", name, text)

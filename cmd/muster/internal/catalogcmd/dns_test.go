@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/agenttest"
 )
 
 func TestDNSText(t *testing.T) {
@@ -47,5 +49,19 @@ Note: the node's host name does not exist.
 		if err := a.print(&out); err != nil || out.String() != c.want {
 			t.Errorf("%s: got %v\n%s", c.name, err, out.String())
 		}
+	}
+}
+
+func TestDNSExplainsAServiceWithADotInItsName(t *testing.T) {
+	a := agenttest.Start(t)
+	a.Put(t, "/v1/catalog/register", `{"Node":"far","Address":"192.0.2.1","Service":{"Service":"shop.api"}}`)
+	got := runLine("", "dns", "-format=json", "-http-addr="+a.HTTP, "shop.api.service.consul")
+	var response struct {
+		Service   string
+		Instances []struct{ Answered bool }
+	}
+	err := json.Unmarshal([]byte(got.Out), &response)
+	if err != nil || response.Service != "shop.api" || len(response.Instances) != 1 || !response.Instances[0].Answered {
+		t.Errorf("got %+v", got)
 	}
 }

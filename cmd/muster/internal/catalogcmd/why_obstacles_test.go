@@ -110,7 +110,7 @@ func TestWhyNamesAStatusThatIsNotSynced(t *testing.T) {
 		a.Put(t, "/v1/agent/service/register", `{"Name":"typo","Address":"192.0.2.1:80"}`)
 		awaitWhy(t, a, "typo", 0, "the only instance is available, but the DNS of agent "+a.Name+" omits it.")
 		a.Put(t, "/v1/agent/service/register", `{"Name":"my.app"}`)
-		awaitWhy(t, a, "my.app", 0, "is available, but NOT IN DNS.", "has a dot")
+		awaitWhy(t, a, "my.app", 1, "the only instance is available.\n", "has a dot")
 		awaitWhy(t, a, "web", 1, "web: the only instance is available.\n")
 		c.Net.Part([]string{a.Name}, []string{other.Name})
 		a.Put(t, "/v1/agent/check/fail/up", "")

@@ -71,7 +71,7 @@ func (all hosts) resolvableServices() []string {
 
 // isPlainLabel reports whether name is a DNS label without escapes.
 func isPlainLabel(name string) bool {
-	return catalog.NotInDNS(name) == "" && !strings.Contains(name, `\`)
+	return catalog.NotInDNS(name) == "" && !strings.ContainsAny(name, `.\`)
 }
 
 // hiddenFromDNS returns the services with an instance that the agent's DNS token cannot read, and
