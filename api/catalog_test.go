@@ -2,9 +2,11 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
@@ -195,4 +197,70 @@ func TestDeregister(t *testing.T) {
 		{request: path, send: `{"Node":"n","Namespace":"x"}`, status: 400, body: `Invalid request body: "Namespace" - Namespaces are a Consul Enterprise feature`},
 		{request: path, send: `{"Node"`, status: 400, body: "Request decode failed: unexpected EOF"},
 	})
+}
+
+// hungStatus is a [Status] whose servers never name a leader.
+type hungStatus struct{ mockStatus }
+
+func (*hungStatus) Leader(ctx context.Context, _ string) (string, error) {
+	<-ctx.Done()
+	return "", ctx.Err()
+}
+
+// Spring's health indicator requests the leader, and often has a timeout of three seconds.
+func TestLeaderStatusWhileServersHang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMocks()
+		m.config.DiscoveryMaxStale = time.Hour
+		h := m.handler(t)
+		h.Status = new(hungStatus)
+		began := time.Now()
+		w := do(t, h, "GET /v1/status/leader", "")
+		if took := time.Since(began); w.Code != 200 || took >= 3*time.Second {
+			t.Errorf("got status %d after %v", w.Code, took)
+		}
+	})
+}
+
+func TestCriticalInAnyLetterCase(t *testing.T) {
+	g := newGuarded(t)
+	for sent, stored := range map[string]string{"CRITICAL": "critical", "Critical": "critical", "PASSING": "PASSING", "unknown": "unknown"} {
+		g.ok("PUT /v1/catalog/register", `{"Node": "far", "Address": "192.0.2.9", "Check": {"Name": "disk", "Status": "`+sent+`"}}`)
+		if got := g.ok("GET /v1/health/node/far", ""); !strings.Contains(got, `"Status":"`+stored+`"`) {
+			t.Errorf("after the report %s: %s", sent, got)
+		}
+	}
+}
+
+// A client reads an instance, changes its address or port, and writes the rest back unchanged.
+func TestCopiedTaggedAddresses(t *testing.T) {
+	instance := func(address string, port int, lan, wan string) string {
+		return fmt.Sprintf(`{"ID": "db", "Service": "db", "Address": %q, "Port": %d, "TaggedAddresses": `+
+			`{"lan_ipv4": {"Address": %q, "Port": 1}, "wan_ipv4": {"Address": %q, "Port": 1}}}`, address, port, lan, wan)
+	}
+	const a, b, public = "192.0.2.1", "192.0.2.2", "198.51.100.1"
+	for request, body := range map[string]string{
+		"PUT /v1/catalog/register": `{"Node": "n1", "Address": "10.0.0.1", "Service": %s}`,
+		"PUT /v1/txn":              `[{"Service": {"Verb": "set", "Node": "n1", "Service": %s}}]`,
+	} {
+		for _, c := range []struct {
+			name, before, after string
+			lan, wan            bool
+		}{
+			{"another address", instance(a, 1, a, a), instance(b, 1, a, a), false, false},
+			{"another port", instance(a, 1, a, a), instance(a, 2, a, a), false, false},
+			{"no change", instance(a, 1, a, a), instance(a, 1, a, a), true, true},
+			{"no change beside a public address", instance(a, 1, a, public), instance(a, 1, a, public), true, true},
+			{"a public address", instance(a, 1, a, public), instance(b, 1, a, public), false, true},
+			{"edited tagged addresses", instance(a, 1, a, a), instance(b, 1, a, public), true, true},
+		} {
+			g := newGuarded(t)
+			g.ok(request, fmt.Sprintf(body, c.before))
+			g.ok(request, fmt.Sprintf(body, c.after))
+			got := g.ok("GET /v1/catalog/service/db", "")
+			if strings.Contains(got, "lan_ipv4") != c.lan || strings.Contains(got, "wan_ipv4") != c.wan {
+				t.Errorf("%s, %s: got %s", request, c.name, got)
+			}
+		}
+	}
 }

@@ -113,6 +113,14 @@ func transact(c *call) (any, error) {
 		}
 		return c.showTxn(t, outcome, meta), nil
 	}
+	for _, op := range t.Ops {
+		if op.Service == nil {
+			continue
+		}
+		if err := c.dropCopiedAddresses(c.datacenter(), &op.Service.Service); err != nil {
+			return nil, err
+		}
+	}
 	done, err := c.h.Store.Apply(c.r.Context(), c.writeOptions(), t)
 	c.noteWrite(c.datacenter(), err)
 	c.auditTxn(t, done.Txn)

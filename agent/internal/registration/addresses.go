@@ -29,29 +29,15 @@ func AddressFaults(n *catalog.Node, s *catalog.Service) (faults []string) {
 	return faults
 }
 
-// Readdressed removes outdated tagged addresses from a normalized registration. old is the
-// currently registered version of the instance, or nil. reg is not modified.
-//
-// The agent derives tagged addresses such as lan_ipv4 from an instance's address and port. A client
-// that reads the instance, changes its address and registers it again sends those old tagged
-// addresses back, and DNS would prefer them to the new address. Readdressed therefore drops them,
-// and derives them again.
+// Readdressed removes outdated tagged addresses from a normalized registration, and derives them
+// again; see [catalog.Service.DropCopiedAddresses]. old is the currently registered version of the
+// instance, or nil. reg is not modified.
 func Readdressed(reg *check.Registration, old *catalog.Service) *check.Registration {
 	if old == nil {
 		return reg
 	}
-	out, sent, had := *reg, reg.Service.TaggedAddresses, old.TaggedAddresses
-	out.Service.TaggedAddresses = maps.Clone(sent)
-	derived := catalog.ServiceAddress{Address: old.Address, Port: old.Port}
-	for _, family := range []string{"ipv4", "ipv6"} {
-		lan, wan := "lan_"+family, "wan_"+family
-		echoed := sent[lan] == had[lan] && sent[wan] == had[wan]
-		for _, tag := range []string{lan, wan} {
-			if echoed && old.Address != "" && had[tag] == derived {
-				delete(out.Service.TaggedAddresses, tag)
-			}
-		}
-	}
+	out := *reg
+	out.Service.DropCopiedAddresses(old)
 	out.Normalize()
 	return &out
 }
