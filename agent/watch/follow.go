@@ -63,6 +63,9 @@ func (f *Follower) Next(ctx context.Context) (Change, error) {
 	}
 }
 
+// repeat makes the follower report the current data at once, even if the data has not changed.
+func (f *Follower) repeat() { f.index, f.lastHash = 0, nil }
+
 // poll sends one query. The result news reports whether the result is the first one, or differs
 // from the last reported result.
 func (f *Follower) poll(ctx context.Context) (change Change, news bool, err error) {

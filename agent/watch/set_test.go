@@ -208,3 +208,56 @@ func TestFailingQueryIsReportedWhileItLasts(t *testing.T) {
 		}
 	})
 }
+
+// The receiver fails at first, while the data changes again. Status 0 stands for a connection that
+// closes without a response.
+func TestURLGetsTheLatestStateAfterAFailure(t *testing.T) {
+	t.Parallel()
+	for _, status := range []int{0, http.StatusBadGateway} {
+		t.Run(fmt.Sprint(status), func(t *testing.T) {
+			t.Parallel()
+			a, got := newAgent(5, "[1]"), new(buffer)
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				_, _ = io.Copy(got, r.Body)
+				switch strings.Count(got.String(), "\n") {
+				case 2:
+					a.set(6, "[2]")
+				case 3:
+					return
+				}
+				if status == 0 {
+					panic(http.ErrAbortHandler)
+				}
+				w.WriteHeader(status)
+			}))
+			defer server.Close()
+			_, log, _ := start(t, a, Definition{Query: Query{Type: Nodes}, HTTP: &URL{URL: server.URL, Method: "POST", Timeout: patience}})
+			eventually(t, "the receiver got", "[1]\n[1]\n[2]\n", got.String)
+			if n := strings.Count(log.String(), "level=WARN"); n != 1 {
+				t.Errorf("the log has %d warnings:\n%s", n, log)
+			}
+		})
+	}
+}
+
+// A receiver that has rejected a change has seen it, and an event is not a state.
+func TestURLIsNotCalledAgain(t *testing.T) {
+	t.Parallel()
+	for kind, status := range map[string]int{Nodes: http.StatusNotImplemented, Event: http.StatusBadGateway} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			a, got := newAgent(5, `[{"ID":"a"}]`), new(buffer)
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				_, _ = io.Copy(got, r.Body)
+				w.WriteHeader(status)
+			}))
+			defer server.Close()
+			_, log, _ := start(t, a, Definition{Query: Query{Type: kind}, HTTP: &URL{URL: server.URL, Method: "POST", Timeout: patience}})
+			eventually(t, "the failure is logged", "true", func() string { return fmt.Sprint(strings.Contains(log.String(), "level=WARN")) })
+			time.Sleep(2 * firstRetry)
+			if strings.Count(got.String(), "\n") != 1 || !strings.Contains(log.String(), "will_retry=false") {
+				t.Errorf("the receiver got %q, and the log has:\n%s", got, log)
+			}
+		})
+	}
+}

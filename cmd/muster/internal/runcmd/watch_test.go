@@ -2,9 +2,14 @@ package runcmd
 
 import (
 	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -63,5 +68,50 @@ func TestWatchWarnsAboutHiddenResults(t *testing.T) {
 	} {
 		stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/health/service/web": {Header: c.header, Body: c.body}})
 		runLine("", clitest.ConnectTo(stub, 1, strings.Fields("watch -type=service -service=web "+c.args))...).Check(t, c.want)
+	}
+}
+
+func TestWatchFollowsItsTokenFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	stub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("X-Consul-Token") != "new" {
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	defer stub.Close()
+	write := func(token string) {
+		if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("old")
+	t.Setenv("MUSTER_HTTP_TOKEN_FILE", file)
+	t.Setenv("MUSTER_HTTP_ADDR", stub.URL)
+	get, err := watchGetter(new(cli.Connection))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		token  string
+		status int
+	}{{"", 403}, {"new", 403}, {"new", 200}, {"other", 200}, {"other", 200}} {
+		write(step.token) // the file is empty while it is being replaced
+		response, err := get(t.Context(), "/v1/catalog/nodes", url.Values{}, "")
+		if err != nil || response.StatusCode != step.status {
+			t.Fatalf("with %q in the file: got %v, %v", step.token, response, err)
+		}
+		response.Body.Close()
+	}
+}
+
+func TestWatchWarnsOnceAboutIncompleteResults(t *testing.T) {
+	filtered := http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}}
+	stub := clitest.NewAgent(t, map[string]clitest.Response{
+		"GET /v1/catalog/nodes":                   {Header: filtered, Body: "[1]"},
+		"GET /v1/catalog/nodes?index=7&wait=1m0s": {Header: filtered, Body: "[2]"},
+	})
+	got := runLine("", "watch", "-http-addr="+stub.Address(), "-token=a", "-type=nodes", "grep 1")
+	if strings.Count(got.Err, "the token needs node:read") != 1 {
+		t.Errorf("got %+v", got)
 	}
 }
