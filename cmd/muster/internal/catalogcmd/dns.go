@@ -94,6 +94,7 @@ func (r *dnsRunner) Run(streams cli.Streams, args []string) error {
 	} else {
 		err = response.print(streams.Out)
 	}
+	r.connection.HintIfFiltered(streams.Err, instancePermissions)
 	if err == nil && len(response.Answers) == 0 {
 		printSuggestion(streams.Err, r.suggestion(response))
 		return cli.ExitStatus(cli.ExitFailed)

@@ -100,6 +100,9 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	case err != nil:
 		return fmt.Errorf("cannot read the status: %w; run \"muster doctor\" for the cause", err)
 	}
+	if o.Restricted && !allServicesHidden(o) {
+		cli.HintHidden(streams.Err, instancePermissions)
+	}
 	report := statusReport{Overview: o, out: streams.Out, all: r.all, now: r.now()}
 	if r.format != cli.FormatJSON {
 		report.printCatalog() // print this part now, because the examination may be slow

@@ -112,6 +112,7 @@ func (r *trafficShowRunner) Run(streams cli.Streams, args []string) error {
 		state, err := r.read(args[0], nil)
 		if err == nil {
 			state.print(streams)
+			r.connection.HintIfFiltered(streams.Err, instancePermissions)
 		}
 		return err
 	}
@@ -132,6 +133,7 @@ func (r *trafficListRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the traffic policies: %w", err)
 	}
+	r.connection.HintFiltered(streams.Err, len(policies), "service:read")
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, policies)
 	}

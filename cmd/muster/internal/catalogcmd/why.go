@@ -89,6 +89,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	defer cancel()
 	examined := examine(ctx, agent)
 	response, err := agent.Why(ctx, args[0])
+	r.connection.HintIfFiltered(streams.Err, instancePermissions)
 	status, _ := errors.AsType[api.StatusError](err)
 	switch {
 	case isUnknownService(err):

@@ -61,7 +61,7 @@ func (r *maintRunner) Run(streams cli.Streams, _ []string) error {
 		return err
 	}
 	if !r.enable && !r.disable {
-		return r.list(streams.Out, client.Agent())
+		return r.list(streams, client.Agent())
 	}
 	return r.change(streams.Out, client)
 }
@@ -94,11 +94,13 @@ func (r *maintRunner) change(w io.Writer, client *api.Client) error {
 }
 
 // list prints the maintenance status of the node, then of its services.
-func (r *maintRunner) list(w io.Writer, agent *api.Agent) error {
+func (r *maintRunner) list(streams cli.Streams, agent *api.Agent) error {
+	w := streams.Out
 	checks, err := agent.Checks()
 	if err != nil {
 		return fmt.Errorf("cannot read the maintenance status: %w", err)
 	}
+	r.connection.HintFiltered(streams.Err, len(checks), "service:read or node:read")
 	if r.format == cli.FormatJSON {
 		maps.DeleteFunc(checks, func(id string, _ *api.AgentCheck) bool {
 			return id != api.NodeMaint && !strings.HasPrefix(id, api.ServiceMaintPrefix)

@@ -1,7 +1,10 @@
 package commands
 
 import (
+	"io"
 	"net/http"
+	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -33,6 +36,37 @@ func TestListsMentionACLFiltering(t *testing.T) {
 			got := runLine("", append(strings.Fields(list.line), "-http-addr="+stub.Address(), "-token="+c.token)...)
 			if !strings.Contains(got.Err, c.want) || strings.Contains(got.Err, "ACLs") != (c.want != "") || strings.Contains(got.Out, "ACLs") {
 				t.Errorf("%s with token %q and %+v: got %+v, want %q on standard error", list.line, c.token, c.response, got, c.want)
+			}
+		}
+	}
+}
+
+// Each of these commands gets the same body for every request.
+func TestOtherListsMentionACLFiltering(t *testing.T) {
+	for line, body := range map[string]string{
+		"kv get -keys":              `["a"]`,
+		"kv get -recurse":           `[{"Key":"a"}]`,
+		"traffic list":              `[]`,
+		"traffic list -format=json": `[]`,
+		"zookeeper ls":              `{"Children":[{"Path":"/a"}],"Next":""}`,
+		"maint":                     `{"a":{}}`,
+		"watch -type=nodes":         `[{"Node":"a"}]`,
+		"watch -type=event":         `[{"ID":"a"}]`,
+		"dns -format=json a.consul": `{"Answers":[{}]}`,
+		"why -format=json a":        `{"Answering":1}`,
+		"status -format=json":       `{"Restricted":FILTERED,"Totals":{"Services":1}}`,
+		"consumers -format=json a":  `{"Redacted":FILTERED}`,
+	} {
+		for _, filtered := range []bool{false, true} {
+			stub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("X-Consul-Index", "7")
+				w.Header().Set("X-Consul-Results-Filtered-By-ACLs", strconv.FormatBool(filtered))
+				_, _ = io.WriteString(w, strings.ReplaceAll(body, "FILTERED", strconv.FormatBool(filtered)))
+			}))
+			got := runLine("", append(strings.Fields(line), "-http-addr="+stub.URL, "-token=t")...)
+			stub.Close()
+			if strings.Contains(got.Err, "ACLs hide some results") != filtered {
+				t.Errorf("%s, filtered %v: got %+v", line, filtered, got)
 			}
 		}
 	}

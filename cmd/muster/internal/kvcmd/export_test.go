@@ -2,7 +2,11 @@ package kvcmd
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"maps"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +15,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -195,4 +200,41 @@ func exportAll(t *testing.T, pairs []*api.KVPair) string {
 
 func samePair(a, b *api.KVPair) bool {
 	return a.Key == b.Key && a.Flags == b.Flags && bytes.Equal(a.Value, b.Value)
+}
+
+func TestKVExportFailsIfACLsHideKeys(t *testing.T) {
+	deny, filtered := http.Header{"X-Consul-Default-Acl-Policy": {"deny"}}, http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}}
+	const some = `[{"Key":"app/a"}]`
+	for _, c := range []struct {
+		name, program, token string
+		list                 clitest.Response
+		probe, code          int
+		stderr               string
+	}{
+		{"some hidden", "muster", "t", clitest.Response{Header: filtered, Body: some}, 0, 1, "is incomplete"},
+		{"all hidden", "muster", "t", clitest.Response{Header: filtered, Status: 404}, 0, 1, "is incomplete"},
+		{"none hidden", "muster", "t", clitest.Response{Header: deny, Body: some}, 403, 0, ""},
+		{"as consul", "consul", "t", clitest.Response{Header: filtered, Body: some}, 0, 0, "ACLs hide some results"},
+		{"no token", "muster", "", clitest.Response{Header: deny, Status: 404}, 403, 1, "had no token"},
+		{"a narrow default token", "muster", "", clitest.Response{Header: deny, Body: some}, 403, 1, "had no token"},
+		{"a sufficient default token", "muster", "", clitest.Response{Header: deny, Status: 404}, 404, 0, ""},
+		{"a failed probe", "muster", "", clitest.Response{Header: deny, Body: some}, 500, 1, "500"},
+	} {
+		stub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("X-Consul-Index", "7")
+			if !r.URL.Query().Has("recurse") {
+				w.WriteHeader(c.probe)
+				return
+			}
+			maps.Copy(w.Header(), c.list.Header)
+			w.WriteHeader(cmp.Or(c.list.Status, http.StatusOK))
+			_, _ = w.Write([]byte(c.list.Body))
+		}))
+		var stdout, stderr bytes.Buffer
+		code := cli.Root(Commands()).Run(c.program, []string{"kv", "export", "-http-addr=" + stub.URL, "-token=" + c.token, "app/"}, nil, &stdout, &stderr)
+		stub.Close()
+		if code != c.code || !strings.Contains(stderr.String(), c.stderr) || (c.stderr == "" && stderr.Len() > 0) {
+			t.Errorf("%s: exit code %d, errors %q", c.name, code, &stderr)
+		}
+	}
 }

@@ -88,6 +88,7 @@ func (r *kvGetRunner) printNames(streams cli.Streams, keys *cli.KVClient, prefix
 	if err != nil {
 		return fmt.Errorf("cannot list the keys under %q: %w", prefix, err)
 	}
+	r.connection.HintFiltered(streams.Err, len(names), "key:read")
 	if len(names) == 0 {
 		explainSlash(streams.Err, prefix)
 	}
@@ -106,6 +107,7 @@ func (r *kvGetRunner) printTree(streams cli.Streams, keys *cli.KVClient, prefix 
 	if err != nil {
 		return fmt.Errorf("cannot read the keys under %q: %w", prefix, err)
 	}
+	r.connection.HintFiltered(streams.Err, len(pairs), "key:read")
 	if len(pairs) == 0 {
 		explainSlash(streams.Err, prefix)
 	}

@@ -73,6 +73,7 @@ func (r *zooKeeperListRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return failed(err, "list the znode %q", path)
 	}
+	r.connection.HintIfFiltered(streams.Err, "read access")
 	return table[zooKeeperNode]{
 		header: []string{"Path", "Kind", "Size", "Version", "Children", "Session"},
 		row: func(n *zooKeeperNode) []any {
