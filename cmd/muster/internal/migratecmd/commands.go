@@ -12,7 +12,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// exitDifferent is the exit code of -verify if the data in Consul and Muster differs.
+// exitDifferent is the exit code of -verify and -finish if the data in Consul and Muster differs.
 const exitDifferent cli.ExitStatus = 2
 
 // Commands returns the commands of this package.
@@ -34,7 +34,8 @@ The -from flags apply to Consul. The other connection flags and the environment 
 Muster. Both tokens must be management tokens.
 
 The exit code is 0 on success, 1 after an error or refusal, and 2 if -verify finds differences
-or a DNS token that cannot read any service.`,
+or a DNS token that cannot read any service. It is also 2 if -finish has ended the migration,
+but conflicts remain.`,
 			Examples: []cli.Example{
 				{Description: "Show what would be copied", Line: "muster migrate consul -from=10.0.0.1:8500 -from-token-file=consul.token -dry-run"},
 				{Description: "Keep both catalogs complete while hosts move", Line: "muster migrate consul -from=10.0.0.1:8500 -follow -write-back"},

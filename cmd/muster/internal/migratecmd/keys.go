@@ -88,6 +88,21 @@ func (p *pass) compareKeys() {
 	})
 }
 
+// warnKeysOnlyInMuster warns about the handed-over keys that Consul lacks. An application that has
+// not moved may have deleted them there. They are no conflict, because an application that has moved
+// may just as well have created them, and the status does not record which keys were handed over.
+func (p *pass) warnKeysOnlyInMuster() {
+	var lines []line
+	pairKeys(p.source.keys, p.target.keys, func(name string, from, _ *entry) {
+		if from == nil && p.status.Covering(name) != nil {
+			lines = append(lines, line{kind: kindKey, name: name})
+		}
+	})
+	if len(lines) > 0 {
+		p.warn("since their handover, these keys were either created in Muster or deleted in Consul; Muster keeps them:%s", formatSubjects(lines))
+	}
+}
+
 // locks returns a conflict for each key below prefix that a session has locked in this cluster.
 func (s *side) locks(prefix string) (locked []line) {
 	for _, e := range s.keys {

@@ -59,7 +59,7 @@ func TestChangesAndConflicts(t *testing.T) {
 	p.expect("-write-back", 0, "conflict policy both", "conflict token "+dependent, "conflict node twice", "delete token "+token)
 	p.expect("-finish", 1, "policy both")
 	call(t, target, "DELETE acl/policy/"+own, 200)
-	p.expect("-finish", 0, "create token "+dependent, "delete node old", "unresolved conflicts: 1.", "!can be stopped")
+	p.expect("-finish", 2, "create token "+dependent, "delete node old", "unresolved conflicts: 1.", "!can be stopped")
 	call(t, target, "GET catalog/nodes", 200, "kept", `!"old"`, "!muster-mirror")
 	call(t, target, "GET catalog/node/twice", 200, `"Port":2`)
 }
@@ -235,4 +235,22 @@ func startFollow(t *testing.T, p pair, out *clitest.Buffer) <-chan error {
 	ended := make(chan error, 1)
 	go func(ctx context.Context) { ended <- m.runFollow(ctx, 30*time.Millisecond) }(t.Context())
 	return ended
+}
+
+// After a handover, a key that is deleted in Consul looks like one that is created in Muster. The
+// latter is normal, so neither may count as a conflict, which would change the exit code.
+func TestFinishNamesKeysThatOnlyMusterHas(t *testing.T) {
+	t.Parallel()
+	source, target := startAgent(t, "old"), startAgent(t, "new", encrypted)
+	p := newPair(t, source.HTTP, target.HTTP)
+	for _, key := range []string{"app/kept", "app/deleted", "other"} {
+		call(t, source, "PUT kv/"+key+" 1", 200)
+	}
+	p.expect("", 0)
+	p.expect("-handover=app/", 0)
+	call(t, source, "DELETE kv/app/deleted", 200)
+	call(t, source, "DELETE kv/other", 200)
+	call(t, target, "PUT kv/app/new 1", 200)
+	p.expect("-finish", 0, "or deleted in Consul", "\n  key app/deleted\n  key app/new\n", "!app/kept", "!\n  key other")
+	call(t, target, "GET kv/app/deleted?raw", 200, "1")
 }

@@ -32,7 +32,7 @@ func TestFinishNamesInstancesOfDeadAgents(t *testing.T) {
 	keys.Body = []byte("[]") // without locks
 	recorded["agent/members"], recorded["kv/?recurse"] = members, keys
 	target := startAgent(t, "new", withACLs, encrypted)
-	newPair(t, replay(t, recorded), target.HTTP).expect("-finish", 0, "delete node host1", "delete instance host1/", "(service web, with its node)")
+	newPair(t, replay(t, recorded), target.HTTP).expect("-finish", 2, "conflict dns-token", "delete node host1", "delete instance host1/", "(service web, with its node)")
 }
 
 func TestDNSToken(t *testing.T) {
@@ -60,5 +60,5 @@ func TestDNSToken(t *testing.T) {
 
 	call(t, target, `PUT agent/token/dns {"Token":"deleted"}`, 200)
 	p.expect("-verify", 2, "conflict dns-token new")
-	p.expect("-finish", 0, "conflict dns-token new", "unresolved conflicts: 1")
+	p.expect("-finish", 2, "conflict dns-token new", "unresolved conflicts: 1")
 }
