@@ -107,7 +107,8 @@ func TestExitCodes(t *testing.T) {
 		}},
 		{"commands that run a program", withService("passing"), []outcome{
 			{"lock @ a true", 0, ""},
-			{"lock @ a false", 0, ""},
+			{"lock @ a false", 2, ""},
+			{"lock @ -child-exit-code=false a false", 0, ""},
 			{"lock @ -child-exit-code a true", 0, ""},
 			{"lock @ -child-exit-code a false", 2, ""},
 			{"lock @ -timeout=10ms held true", 1, "timed out"},

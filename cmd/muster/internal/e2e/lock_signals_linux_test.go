@@ -86,8 +86,9 @@ func TestE2ELockSignals(t *testing.T) {
 				}
 			}
 			muster(t, l.Agent, "lock", "-timeout=1m", t.Name(), fmt.Sprintf("test -e /proc/%d || echo alone", process.Pid)).Check(t, clitest.Want{Out: "alone\n"})
-			if err := job.Wait(); err != nil {
-				t.Error(err)
+			// "muster lock" ignores SIGUSR1, so it reports that its command has failed.
+			if err := job.Wait(); (err != nil) != (test.signals == "USR1") {
+				t.Errorf("the command ended with %v", err)
 			}
 		})
 	}

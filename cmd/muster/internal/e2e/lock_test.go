@@ -76,7 +76,7 @@ func TestE2ELock(t *testing.T) {
 		{"a leading slash", []string{"/jobs/a", "echo $MUSTER_LOCK_KEY"}, 0, "jobs/a/.lock\n", ""},
 		{"a guarded write", []string{"jobs/", guarded}, 0, "Success! Data written to: done\n", ""},
 		{"without a shell", []string{"-shell=false", "jobs", "echo", "$HOME"}, 0, "$HOME\n", ""},
-		{"a command that fails", []string{"jobs", "exit 7"}, 0, "", ""},
+		{"a command that fails", []string{"jobs", "exit 7"}, 2, "", ""},
 		{"a command that fails, and tells", []string{"-child-exit-code", "jobs", "exit 7"}, 2, "", ""},
 		{"a command that is not there", []string{"-shell=false", "jobs", "/nowhere/x"}, 1, "", "cannot run"},
 		{"one of two", []string{"-n=2", "both", guarded}, 0, "Success! Data written to: done\n", ""},

@@ -5,3 +5,6 @@ package runcmd
 import "context"
 
 func (c *child) run(ctx context.Context) (code int, err error) { return c.runInGroup(ctx) }
+
+// runGuarded is the same as run, because only Linux has a guard process.
+func (c *child) runGuarded(ctx context.Context) (code int, err error) { return c.run(ctx) }
