@@ -13,9 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// followCanaryInCatalog tests a canary with Traefik's catalog provider, without a helper script. In
-// watch mode Traefik does not poll, so it sees a change only if the change wakes its blocking
-// queries.
+// followCanaryInCatalog tests a canary with Traefik's catalog provider, without a helper script.
 func followCanaryInCatalog(t *testing.T, c *proctest.Config) {
 	program, agent := findProgram(t, "traefik"), startRecipeServer(t, c)
 	canary := &api.AgentServiceRegistration{Name: "web", ID: "canary", Port: newInstance(t, "canary").port, Tags: []string{"canary"}}
