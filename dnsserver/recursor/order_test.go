@@ -110,6 +110,19 @@ func TestUnreachableZoneLeavesSlotsAndSockets(t *testing.T) {
 	})
 }
 
+func TestDeadServerIsPassedOverUnderLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, open := hangingClient(t, "dead", "second")
+		for i := range 2 * maxFlights {
+			go r.Ask(t.Context(), about(fmt.Sprintf("%d.example.com.", i)), false)
+			time.Sleep(abandonAfter / (maxFlights - 1))
+		}
+		if open["second"].Load() == 0 {
+			t.Error("the second server gets no query")
+		}
+	})
+}
+
 // loopingClient returns a Client whose only server answers corp.example, and sends other queries
 // back to the Client. If such a query fails, the server responds with rcode.
 func loopingClient(t *testing.T, rcode int) (*Client, *upstream) {
