@@ -199,6 +199,13 @@ func (r *headerReader) ReadByte() (byte, error) {
 	return b[0], nil
 }
 
+// paddedVersion is memberlist's first encryption version, which no release of Muster sends. The
+// version byte is not authenticated, and memberlist panics if it removes padding that a message
+// lacks. Anyone could therefore crash an agent by repeating one of its messages with this version.
+const paddedVersion = 0
+
+var errPadded = errors.New("the message is not encrypted, or uses an unsupported encryption version")
+
 // readHeader reads the header of a stream, and returns the number of bytes that memberlist will
 // allocate because of it.
 func readHeader(r io.ByteReader) (int, error) {
@@ -211,8 +218,15 @@ func readHeader(r io.ByteReader) (int, error) {
 		return 0, nil
 	case wireEncrypt:
 		n, err := readBig(r, 4)
-		if err == nil && n > maxStream {
-			err = fmt.Errorf("header announces %d encrypted bytes; the limit is %d", n, maxStream)
+		if err != nil {
+			return 0, err
+		}
+		if n > maxStream {
+			return 0, fmt.Errorf("header announces %d encrypted bytes; the limit is %d", n, maxStream)
+		}
+		version, err := r.ReadByte()
+		if err == nil && version == paddedVersion {
+			err = errPadded
 		}
 		return 0, err
 	case wirePushPull:
