@@ -33,8 +33,8 @@ func (a *Agent) connectTunnels() {
 	for protocol, port := range map[byte]*clientPort{rpc.ProtocolEtcd: a.ports.etcd, rpc.ProtocolZooKeeper: a.ports.zookeeper} {
 		// A port that listens only on loopback is not meant for other hosts, so it gets no tunnel.
 		if a.config.Server {
-			if relay.Advertised(a.pool.Self(), port.name, netip.Addr{}).TakesPlaintext() {
-				port.listeners = append(port.listeners, listen.Admitting(a.mux.Relayed(protocol), port.admit))
+			if l := relay.Advertised(a.pool.Self(), port.name, netip.Addr{}); l.Tunnel {
+				port.listeners = append(port.listeners, listen.Admitting(a.mux.Relayed(protocol, l.TLS), port.admit))
 			}
 			continue
 		}
@@ -42,9 +42,10 @@ func (a *Agent) connectTunnels() {
 			continue
 		}
 		port.tunnel = func(ctx context.Context, id string, timeout time.Duration) (net.Conn, error) {
+			// Only gossip decides. A refusal is not authenticated, so it must not lead to plain text.
 			server, _ := a.members.Server(id)
 			l := relay.Advertised(server, port.name, netip.Addr{})
-			if !l.TakesPlaintext() || (!l.TLS && !dialer.Encrypts(id)) {
+			if !l.Tunnel || !dialer.Encrypts(id) {
 				return nil, relay.ErrNoTunnel
 			}
 			select {
@@ -61,9 +62,6 @@ func (a *Agent) connectTunnels() {
 func dialTunnel(ctx context.Context, dialer rpc.Dialer, protocol byte, id string, timeout time.Duration) (net.Conn, error) {
 	for retries := tunnelRetries; ; retries-- {
 		conn, err := dialer.DialContext(ctx, protocol, id, timeout)
-		if errors.Is(err, &rpc.Refusal{Status: rpc.StatusUnknownProtocol}) {
-			return nil, relay.ErrNoTunnel // the server runs release 0.16
-		}
 		if !errors.Is(err, &rpc.Refusal{Status: rpc.StatusBusy}) || retries == 0 || !backoff.Sleep(ctx, tunnelRetryPause) {
 			return conn, err
 		}

@@ -63,9 +63,12 @@ func (i *Inspector) OwnData() ServerStats {
 }
 
 // DataOutside returns the status of a server of another cluster, including the summary of its data.
-// Servers of releases up to 0.8 omit the summary.
+// The summary is missing if that server has another gossip key, or runs release 0.8 or earlier.
 func (i *Inspector) DataOutside(ctx context.Context, r gossip.Relative) (ServerStats, error) {
-	return i.fetchOutside(ctx, r, []byte(dataRequest))
+	if stats, err := i.fetchOutside(ctx, r, []byte(dataRequest)); err == nil {
+		return stats, nil
+	}
+	return i.StatusOutside(ctx, r)
 }
 
 // StatusOutside returns the status of a server of another cluster.

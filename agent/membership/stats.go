@@ -101,11 +101,11 @@ func (i *Inspector) MemoryLimits() (own, lowest memory.Limit) {
 // dataRequest, or begins with linksRequest, or is the Raft index at which the caller wants the
 // state hash.
 func (i *Inspector) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
-	stats := i.own()
-	if string(body) == dataRequest && r.Forwarded && i.Machine != nil {
+	stats, fromServer := i.own(), r.Forwarded && !r.Client
+	if string(body) == dataRequest && fromServer && i.Machine != nil {
 		stats.Data = i.summarize()
 	}
-	if live, ok := parseLinksRequest(body); ok && r.Forwarded && i.Reachable != nil {
+	if live, ok := parseLinksRequest(body); ok && fromServer && i.Reachable != nil {
 		stats.Links = i.testLinks(ctx, stats.Voters, live)
 	}
 	if len(body) == 8 {

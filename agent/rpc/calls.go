@@ -41,8 +41,8 @@ type QueryRequest struct {
 	// if it arrives late, as it does with a command.
 	Expires bool
 	// Client reports that the caller is known not to be a server of this cluster. The receiving
-	// server sets it. It can tell client agents by their certificates, which requires
-	// verify_incoming and verify_server_hostname.
+	// server sets it. It can tell client agents only by their certificates, or by a missing proof
+	// of the gossip key.
 	Client bool
 	// Remote is set by the receiving server if the caller is in another datacenter. It implies
 	// Client.

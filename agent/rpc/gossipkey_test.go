@@ -170,7 +170,7 @@ func TestKeyPolicyAppliesToOpenConnections(t *testing.T) {
 		"all members prove the key": {next: KeyPolicy{Keys: [][]byte{newKey}}, closes: true},
 	} {
 		before, after := Security{Key: &KeyPolicy{Keys: [][]byte{oldKey}, OldServers: true}}, Security{Key: &c.next}
-		peer := caller{protocol: ProtocolCalls, key: c.key, admission: before.Key.admit(ProtocolCalls, c.key)}
+		peer := caller{protocol: ProtocolCalls, key: c.key, admission: before.Key.admit(ProtocolCalls, c.key), isServer: true}
 		if err := after.recheck(peer); (err != nil) != c.closes {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -264,6 +264,35 @@ func TestOnlyAnOfferFallsBackToPlainText(t *testing.T) {
 		conn, err := d.Dial(ProtocolRaft, "a", 0)
 		if (err == nil) != (key == nil) {
 			t.Errorf("with the key %q: %v", key, err)
+		}
+		if err == nil {
+			conn.Close()
+		}
+	}
+}
+
+func TestPeerThatBecomesAServerMustReconnect(t *testing.T) {
+	if err := new(Security).recheck(caller{protocol: ProtocolCalls, admission: admittedFully}); err == nil {
+		t.Error("the connection keeps a client agent's privileges")
+	}
+	if err := new(Security).recheck(caller{protocol: ProtocolEtcd, admission: admittedFully}); err != nil {
+		t.Errorf("a relayed connection: %v", err)
+	}
+}
+
+func TestTunnelToASecuredPortNeedsACredential(t *testing.T) {
+	n, _ := startSecured(t, Security{Key: &KeyPolicy{Keys: [][]byte{newKey}, OldClients: true}})
+	n.mux.etcd.served.Store(true)
+	for _, c := range []struct {
+		key                      []byte
+		needsCredential, refused bool
+	}{{nil, false, false}, {nil, true, true}, {newKey, true, false}} {
+		n.mux.Relayed(ProtocolEtcd, c.needsCredential)
+		d := dialer(n.mux, blue)
+		d.Key = keyed(c.key)
+		conn, err := d.Dial(ProtocolEtcd, "a", 0)
+		if (err != nil) != c.refused {
+			t.Errorf("%+v: %v", c, err)
 		}
 		if err == nil {
 			conn.Close()

@@ -1,8 +1,8 @@
 // Package portkey decides when agents must prove their gossip key on the server port. Package rpc
 // implements the proof itself.
 //
-// A member that proves the key announces that in its gossip tags. Only holders of the key can change
-// the member list, so that list is a safe basis for both decisions:
+// A member that proves the key announces that in its gossip tags. Only holders of the key can create
+// gossip, although others can replay it until the key is rotated. The member list therefore decides:
 //
 //   - A dialer demands the proof from every server that has the tag, and never falls back.
 //   - A server admits callers without a proof only while a member without the tag needs that, as
@@ -45,6 +45,8 @@ type Pool interface {
 // Gate makes the decisions of one agent. Its methods are safe for concurrent use.
 type Gate struct {
 	Pool Pool
+	// IsServer is set on a server, which reconnects without waiting for its turn.
+	IsServer bool
 	// Remote lists the servers of other datacenters.
 	Remote func() []gossip.Member
 	// InRaft reports whether a server is in this server's Raft configuration.
@@ -178,7 +180,7 @@ func (g *Gate) Run(ctx context.Context, reconnect func()) {
 				upgraded = true
 			}
 		}
-		if (upgraded || !bytes.Equal(key, before)) && backoff.Sleep(ctx, rand.N(g.spread()+1)) {
+		if (upgraded || !bytes.Equal(key, before)) && (g.IsServer || backoff.Sleep(ctx, rand.N(g.spread()+1))) {
 			reconnect()
 		}
 	}

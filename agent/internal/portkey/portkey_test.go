@@ -157,13 +157,15 @@ func TestRotationSpreadsTheReconnections(t *testing.T) {
 
 func TestReconnectsOnceAServerIsUpgraded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		pool := &fakePool{keys: [][]byte{first}, members: []gossip.Member{member("a", gossip.RoleServer, gossip.Alive, false)}}
+		pool := &fakePool{keys: [][]byte{first}, members: []gossip.Member{member("a", gossip.RoleServer, gossip.Alive, false)}, size: 1_000_000}
 		g := pool.gate()
+		g.IsServer = true
 		var reconnected atomic.Int32
 		go g.Run(t.Context(), func() { reconnected.Add(1) })
 		g.KeyFor("a")
 		for want := range int32(2) {
-			time.Sleep(time.Minute)
+			time.Sleep(2 * checkInterval)
+			synctest.Wait()
 			if got := reconnected.Load(); got != want {
 				t.Errorf("the agent has reconnected %d times, want %d", got, want)
 			}

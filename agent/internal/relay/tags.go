@@ -13,17 +13,13 @@ type Listener struct {
 	// Addr is host:port, or empty if the server has no reachable listener.
 	Addr string
 	TLS  bool
-	// PlaintextRelay is set if the listener requires TLS only because the server's HTTP API does.
-	PlaintextRelay bool
+	// Tunnel is set if the server also accepts relayed plaintext connections at its server port.
+	Tunnel bool
 }
-
-// TakesPlaintext reports whether the server accepts the plaintext connections that client agents
-// relay through its server port.
-func (l Listener) TakesPlaintext() bool { return l.Addr != "" && (!l.TLS || l.PlaintextRelay) }
 
 // Advertise adds one of a server's listen addresses to its gossip tags. It prefers the server's
 // advertised address, and then any other that is not a loopback address.
-func Advertise(self gossip.Member, protocol string, addrs []string, tls, plaintextRelay bool) {
+func Advertise(self gossip.Member, protocol string, addrs []string, tls, tunnel bool) {
 	var best netip.AddrPort
 	for _, text := range addrs {
 		at, err := netip.ParseAddrPort(text)
@@ -44,8 +40,8 @@ func Advertise(self gossip.Member, protocol string, addrs []string, tls, plainte
 	if tls {
 		self.Tags[protocol+tlsSuffix] = "1"
 	}
-	if plaintextRelay {
-		self.Tags[protocol+gossip.PlaintextRelayTag] = "1"
+	if tunnel {
+		self.Tags[protocol+gossip.TunnelTag] = "1"
 	}
 }
 
@@ -56,5 +52,5 @@ func Advertised(server gossip.Member, protocol string, from netip.Addr) Listener
 	if err != nil || (at.Addr().IsLoopback() && !server.Addr.IsLoopback() && server.Addr != from) {
 		return Listener{}
 	}
-	return Listener{Addr: at.String(), TLS: server.Tags[protocol+tlsSuffix] == "1", PlaintextRelay: server.Tags[protocol+gossip.PlaintextRelayTag] == "1"}
+	return Listener{Addr: at.String(), TLS: server.Tags[protocol+tlsSuffix] == "1", Tunnel: server.Tags[protocol+gossip.TunnelTag] == "1"}
 }
