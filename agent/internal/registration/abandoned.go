@@ -35,8 +35,11 @@ type Occupant struct {
 }
 
 // Abandoned returns the occupants that the new instance next replaces. Those are the occupants that
-// have lost their port, with two exceptions for applications that have several service names:
+// have lost their port, with three exceptions for applications that have several instances on one
+// port:
 //
+//   - If several instances of one service have lost the port, they differ in something else, as the
+//     targets of an exporter or virtual hosts do. They all stay.
 //   - If an occupant has the service name of next, the same application has restarted. Its instances
 //     of other services stay.
 //   - If several services have lost the port, it may belong to a proxy whose services nobody
@@ -46,7 +49,10 @@ func Abandoned(next *catalog.Service, occupants []Occupant) (abandoned []*catalo
 	hasRestarted := slices.ContainsFunc(occupants, isNamesake)
 	for _, o := range occupants {
 		sharesPort := func(other Occupant) bool { return other.LostPort && !catalog.SameName(other.Name, o.Name) }
-		if o.LostPort && (isNamesake(o) || (!hasRestarted && (o.Expires || !slices.ContainsFunc(occupants, sharesPort)))) {
+		isSibling := func(other Occupant) bool {
+			return other.LostPort && other.ID != o.ID && catalog.SameName(other.Name, o.Name)
+		}
+		if o.LostPort && !slices.ContainsFunc(occupants, isSibling) && (isNamesake(o) || (!hasRestarted && (o.Expires || !slices.ContainsFunc(occupants, sharesPort)))) {
 			abandoned = append(abandoned, o.Service)
 		}
 	}

@@ -1,6 +1,7 @@
 package registration
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -14,7 +15,9 @@ func TestAbandoned(t *testing.T) {
 		"web":            "",
 		"web+":           "",
 		"web!":           "web",
-		"web! web!":      "web web",
+		"web! web!":      "",
+		"api!+ api!+":    "",
+		"api! api":       "api",
 		"web! admin":     "web",
 		"web! admin!":    "",
 		"web!+ admin!":   "web",
@@ -24,7 +27,7 @@ func TestAbandoned(t *testing.T) {
 	} {
 		var occupants []Occupant
 		for word := range strings.FieldsSeq(words) {
-			occupants = append(occupants, Occupant{&catalog.Service{Name: strings.Trim(word, "!+")}, strings.Contains(word, "!"), strings.Contains(word, "+")})
+			occupants = append(occupants, Occupant{&catalog.Service{ID: fmt.Sprint(len(occupants)), Name: strings.Trim(word, "!+")}, strings.Contains(word, "!"), strings.Contains(word, "+")})
 		}
 		var got []string
 		for _, s := range Abandoned(&catalog.Service{Name: "api"}, occupants) {
