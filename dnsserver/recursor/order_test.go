@@ -123,6 +123,37 @@ func TestDeadServerIsPassedOverUnderLoad(t *testing.T) {
 	})
 }
 
+func TestSlowServerKeepsItsFlights(t *testing.T) {
+	u := serve(t, reply(dns.RcodeSuccess, address))
+	r, _ := client(t, long, u)
+	if _, err := r.Ask(t.Context(), about("www.example.com."), false); err != nil || r.answerTime.Load() == 0 {
+		t.Errorf("the time of an answer is not recorded; error: %v", err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := slowClient(t, time.Minute)
+		r.answerTime.Store(int64(abandonAfter))
+		fillSlots(r)
+		for _, want := range []bool{false, true} {
+			time.Sleep(abandonAfter)
+			if got := r.abandonOldest(); got != want {
+				t.Errorf("a flight is abandoned: %t, want %t", got, want)
+			}
+		}
+	})
+}
+
+func TestHeadStartsDoNotUseUpTheSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, open := hangingClient(t, "dead", "second")
+		r.servers[0].failed(time.Now(), errTimeout)
+		fillSlots(r)
+		time.Sleep(time.Millisecond)
+		if n := open["second"].Load(); n < maxFlights/2 {
+			t.Errorf("only %d queries of a burst have reached the second server", n)
+		}
+	})
+}
+
 // loopingClient returns a Client whose only server answers corp.example, and sends other queries
 // back to the Client. If such a query fails, the server responds with rcode.
 func loopingClient(t *testing.T, rcode int) (*Client, *upstream) {
