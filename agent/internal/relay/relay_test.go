@@ -42,14 +42,14 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// echo starts a server that reads one request to its end, and returns it with its own ID.
+// echo starts a server that reads each request to its end, and returns it with its own ID.
 func echo(t *testing.T, id string) Server {
 	l := listen(t)
 	go func() {
-		if conn, err := l.Accept(); err == nil {
-			defer conn.Close()
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 			request, _ := io.ReadAll(conn)
 			conn.Write(append(request, id...))
+			conn.Close()
 		}
 	}()
 	return Server{id, l.Addr().String()}
