@@ -255,3 +255,23 @@ func TestScriptWithADeclaredStatusIsNotRunEarly(t *testing.T) {
 		expect(t, "the checks", states(r), "alias=passing script=passing")
 	})
 }
+
+// The declared status delays a script's first run. If the catalog then turns out to have a failure,
+// the check must not stay critical for its whole interval.
+func TestScriptRunsSoonIfItsDeclaredStatusIsDiscarded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, Config{EnableLocalScripts: true})
+		script := check.Definition{ID: "script", ScriptArgs: []string{"true"}, Interval: 100000 * time.Hour, Status: health.Passing}
+		if err := r.Load([]check.Registration{web("web-1", script)}, nil); err != nil {
+			t.Fatal(err)
+		}
+		cat := newFakeCatalog()
+		cat.checks["script"] = &health.Check{ID: "script", ServiceID: "web-1", Status: health.Critical}
+		defer running(r, cat)()
+		synctest.Wait()
+		expect(t, "the check", states(r), "script=critical")
+		if _, next := r.checks["script"].runner.Schedule(); time.Until(next) > time.Minute {
+			t.Errorf("the check runs in %v", time.Until(next))
+		}
+	})
+}
