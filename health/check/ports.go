@@ -66,6 +66,9 @@ type portFollower struct {
 	// closedWithRun is set if that count includes the last successful run.
 	closings      int
 	closedWithRun bool
+	// regular is the time of the next regular run, while the check waits for the end of the pause that
+	// its last run has caused. It is zero otherwise.
+	regular time.Time
 	// afterClose limits the rate of the extra runs that follow a closing of the port, and afterOpen
 	// those that follow an opening. The limits are separate for the sake of a target in a crash
 	// loop: the runs that would return it to discovery are used up first, so the runs that take it
@@ -178,9 +181,21 @@ func (p *poller) followPort() {
 	switch {
 	case change.Closed && !failed:
 		if f.isCausedByRun(time.Since(p.last)) {
+			// The closing may still be a crash, so run the check unless the port opens again.
+			if !change.Opened {
+				f.regular = p.next
+				p.runWithin(ownPause)
+			}
 			return
 		}
 		limit = f.afterClose
+	case change.Opened && !f.regular.IsZero():
+		if p.timer.Stop() {
+			p.next = f.regular
+			p.timer.Reset(time.Until(p.next))
+		}
+		f.regular = time.Time{}
+		return
 	// The port has opened. Run early only if the check's status shows its failures. While the
 	// thresholds still keep the check passing, a success could not improve the status, and a target
 	// that starts slowly would get another failure counted.

@@ -222,7 +222,8 @@ func TestPortThatClosesAfterEachClient(t *testing.T) {
 	}{
 		"the instance stays":                {nil, ""},
 		"a later closing is a crash":        {[]step{{5, "down close"}}, ", 5 critical"},
-		"the closing after the next run":    {[]step{{5, "close"}, {5.1, "down close"}}, ""},
+		"the closing after the next run":    {[]step{{5, "close"}, {5.1, "down close"}, {6, "up open"}, {7, "down"}}, ""},
+		"a pause that never ends":           {[]step{{5, "close"}, {5.1, "down close"}}, ", 15.1 critical"},
 		"a run that has left the port open": {[]step{{5, "close"}, {6, "close"}, {6.1, "down close"}}, ", 6.1 critical"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
