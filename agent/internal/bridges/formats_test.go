@@ -72,7 +72,7 @@ var formatTests = []struct {
 func TestFormats(t *testing.T) {
 	for _, test := range formatTests {
 		e, got := entry{path: "/s/" + test.path, data: []byte(test.data)}, "ignored"
-		if in, err := translate(&bridge.Definition{Name: "b", Format: test.format, Path: "/s"}, e); err != nil {
+		if in, err := translate(&bridge.Definition{Name: "b", Format: test.format, Path: "/s"}, e, noneListed); err != nil {
 			got = fmt.Sprint(shownPath(e.path), err)
 		} else if in != nil {
 			s := in.service
@@ -93,7 +93,7 @@ func FuzzTranslate(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, path string, data []byte) {
 		for format := range formats {
-			in, _ := translate(&bridge.Definition{Name: "b", Format: format, Path: "/s"}, entry{"/s/" + path, data, 1})
+			in, _ := translate(&bridge.Definition{Name: "b", Format: format, Path: "/s"}, entry{"/s/" + path, data, 1}, noneListed)
 			if in == nil {
 				continue
 			}
@@ -115,14 +115,17 @@ func TestWhiteSpaceAroundAnAddressIsIgnored(t *testing.T) {
 	}
 }
 
+func noneListed(string) bool { return false }
+
 func TestIDOutlastsARestart(t *testing.T) {
 	for format, data := range map[bridge.Format]string{
 		bridge.Curator:   `{"address":"10.0.0.1","port":%d}`,
 		bridge.Serverset: `{"serviceEndpoint":{"host":"10.0.0.1","port":%d}}`,
 		bridge.GRPC:      `{"Addr":"10.0.0.1:%d"}`,
 	} {
+		listed := ""
 		id := func(name string, port int, owner int64) string {
-			in, err := translate(&bridge.Definition{Name: "b", Format: format, Path: "/s"}, entry{path: "/s/web/" + name, data: fmt.Appendf(nil, data, port), owner: owner})
+			in, err := translate(&bridge.Definition{Name: "b", Format: format, Path: "/s"}, entry{path: "/s/web/" + name, data: fmt.Appendf(nil, data, port), owner: owner}, func(id string) bool { return id == listed })
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -133,6 +136,9 @@ func TestIDOutlastsARestart(t *testing.T) {
 		}
 		if first := id("member_1", 80, 0); first == id("member_2", 80, 0) || first != id("member_1", 81, 0) {
 			t.Errorf("%s: the ID of a persistent entry does not depend on just its name", format)
+		}
+		if listed = id("member_1", 80, 0); id("member_1", 80, 1) != listed {
+			t.Errorf("%s: an ephemeral entry does not keep the ID that an earlier release gave it", format)
 		}
 	}
 }

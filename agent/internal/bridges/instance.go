@@ -39,7 +39,10 @@ type instance struct {
 
 // translate converts a znode or etcd key to a catalog registration. It returns nil if, in the
 // bridge's format, the entry is not a registration.
-func translate(d *bridge.Definition, e entry) (*instance, error) {
+//
+// isListed reports whether the catalog has an instance ID on the bridge's node. Release 0.16 derived
+// every ID from the entry's name, and such an instance keeps that ID for as long as its entry exists.
+func translate(d *bridge.Definition, e entry, isListed func(id string) bool) (*instance, error) {
 	f := formats[d.Format]
 	dir := e.path[len(d.Prefix()) : len(e.path)-len(e.name())]
 	source, ok := f.service(strings.Trim(dir, "/"), e)
@@ -60,11 +63,13 @@ func translate(d *bridge.Definition, e entry) (*instance, error) {
 	}
 	// An entry that belongs to a session or lease often gets a new name when its application
 	// restarts. The ID must not depend on that name, because a drain by ID would then end.
-	identity := e.name()
-	if e.owner != 0 {
-		identity = net.JoinHostPort(host, strconv.Itoa(port))
+	idOf := func(identity string) string {
+		return fmt.Sprintf("%s-%.8x", name, sha256.Sum256([]byte(d.Prefix()+dir+cmp.Or(found.stableName, identity))))
 	}
-	id := fmt.Sprintf("%s-%.8x", name, sha256.Sum256([]byte(d.Prefix()+dir+cmp.Or(found.stableName, identity))))
+	id := idOf(e.name())
+	if e.owner != 0 && !isListed(id) {
+		id = idOf(net.JoinHostPort(host, strconv.Itoa(port)))
+	}
 	in := &instance{entry: e.path, path: shownPath(e.path), source: source, service: catalog.Service{
 		Node: d.NodeName(), ID: id, Name: name, Tags: tags, Address: host, Port: port,
 		Weights: catalog.Weights{Passing: weight, Warning: 1}, Meta: map[string]string{sourceMeta: source},

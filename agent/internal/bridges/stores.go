@@ -165,7 +165,7 @@ func (src *storeSource) add(s *scan, r row, e entry) {
 	}
 	t, ok := src.previous[r]
 	if !ok {
-		t.instance, t.err = translate(&s.Definition, e)
+		t.instance, t.err = translate(&s.Definition, e, func(id string) bool { return s.view.Catalog.Instance(s.NodeName(), id) != nil })
 		if t.instance != nil && r.node != nil {
 			t.created = r.node.Czxid
 		} else if t.instance != nil {
