@@ -99,7 +99,7 @@ func (c *call) readRows(w *watchSet, kinds int) error {
 		return err
 	}
 	w.rows = rowFilter{datacenter: c.shownDatacenter(), translate: c.translates(c.datacenter()), passing: passing, host: c.host(passing)}
-	w.contentParams = strconv.FormatBool(passing) + " " + w.rows.host.String() + " " + w.rows.datacenter + " " + c.value("filter")
+	w.contentParams = strconv.FormatBool(passing) + " " + w.rows.datacenter + " " + c.value("filter")
 	if c.value("filter") == "" {
 		return nil
 	}
