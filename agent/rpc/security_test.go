@@ -78,7 +78,7 @@ func TestStricterSettingsApplyToOpenConnections(t *testing.T) {
 	own := ca.Issue(t, "agent")
 	open := func(trusted *certstest.Pair, verify bool, serverName string) *certs.Store {
 		s, err := certs.Open(certs.Config{Internal: certs.Settings{
-			CAFile: trusted.Cert, CertFile: own.Cert, KeyFile: own.Key, VerifyIncoming: verify, VerifyOutgoing: true, ServerName: serverName,
+			CAFile: trusted.Cert, CertFile: own.Cert, KeyFile: own.Key, VerifyIncoming: verify, VerifyOutgoing: verify, ServerName: serverName,
 		}}, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -95,9 +95,9 @@ func TestStricterSettingsApplyToOpenConnections(t *testing.T) {
 		reconnects    bool
 	}{
 		{"no TLS", lax, strict, nil, false},
-		{"certificate not requested", lax, strict, lax.Outgoing, true},
-		{"CA removed", strict, open(other, true, ""), lax.Outgoing, false},
-		{"not a server", strict, open(ca, true, "server.dc1.consul"), lax.Outgoing, true},
+		{"certificate not requested", lax, strict, strict.Outgoing, true},
+		{"CA removed", strict, open(other, true, ""), strict.Outgoing, false},
+		{"not a server", strict, open(ca, true, "server.dc1.consul"), strict.Outgoing, true},
 	} {
 		var current atomic.Pointer[certs.Store]
 		current.Store(c.before)
