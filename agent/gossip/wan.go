@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -18,6 +19,8 @@ type MergeFunc func(pool *Pool, remote []Member) error
 // OpenWAN opens a second pool that admits servers of any datacenter and cluster, subject to
 // merge. The two pools share one keyring, so cfg.Key and cfg.KeyringPath are ignored.
 func (p *Pool) OpenWAN(cfg Config, merge MergeFunc) (*Pool, error) {
+	// A WAN pool suspects members for longer because of their distance, and not to wait for restarts.
+	cfg.Timing.RefusalGrace = cmp.Or(cfg.Timing.RefusalGrace, DefaultTiming().RefusalGrace)
 	cfg.wan = true
 	wan, err := newPool(cfg)
 	if err != nil {
