@@ -180,7 +180,7 @@ func linkInstances(t *testing.T, b *browser) {
 	b.expectTexts(expanded, "192.0.2.1:2", "192.0.2.1:3")
 	b.eval(`history.back()`)
 	b.until(`one('h1', 'b/a')`)
-	b.open("#/services/web?instance=" + url.QueryEscape("e/f/é ?#&=+%2F"+markup))
+	b.open("#/services/web?instance=" + url.QueryEscape("e%2Ff/é ?#&=+%2F"+markup))
 	b.expectTexts(expanded, "192.0.2.1:4")
 
 	b.open("#/services/many?instance=m/many-119")
