@@ -299,3 +299,15 @@ func TestTunnelToASecuredPortNeedsACredential(t *testing.T) {
 		}
 	}
 }
+
+func TestProofWithoutTLSIsRefused(t *testing.T) {
+	n, _ := startSecured(t, Security{Key: &KeyPolicy{Keys: [][]byte{newKey}, OldServers: true}})
+	conn, err := net.Dial("tcp", n.address())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if err := exchangeHello(conn, hello{protocol: ProtocolRaft, form: formKeyed, target: "a"}); !errors.Is(err, &Refusal{Status: StatusNoKey}) {
+		t.Errorf("got %v", err)
+	}
+}
