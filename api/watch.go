@@ -100,6 +100,9 @@ func (c *call) readRows(w *watchSet, kinds int) error {
 	}
 	w.rows = rowFilter{datacenter: c.shownDatacenter(), translate: c.translates(c.datacenter()), passing: passing, host: c.host(passing)}
 	w.contentParams = strconv.FormatBool(passing) + " " + w.rows.datacenter + " " + c.value("filter")
+	if !w.rows.host.IsValid() { // the address itself must not count, because a stream can resume at another agent
+		w.contentParams = "all hosts " + w.contentParams
+	}
 	if c.value("filter") == "" {
 		return nil
 	}
