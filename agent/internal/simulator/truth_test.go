@@ -174,16 +174,23 @@ func (o *appHost) cutAt(now time.Time) (interval, bool) {
 }
 
 // noticedUntil returns the latest time of a failure of the application that its agent must have
-// detected by now. A check with a threshold starts its count again when the agent restarts, so a
-// restart extends the time by the outage and by the count before it.
+// detected by now. Some checks start their count again when the agent restarts, so a restart extends
+// the time by the outage and by the count before it.
 func (o *appHost) noticedUntil(a *app, now time.Time) time.Time {
 	until := now.Add(-a.noticeTime())
 	for _, out := range slices.Backward(o.outages) {
-		if a.hasFailureThreshold() && out.ended.After(until) && out.ended.Before(now) {
+		if a.countsAgainAfterRestart() && out.ended.After(until) && out.ended.Before(now) {
 			until = out.began.Add(-a.noticeTime())
 		}
 	}
 	return until
+}
+
+// countsAgainAfterRestart reports whether a restart of the agent delays the detection of a failure.
+// That is true of a check with a failure threshold. It is also true of a TTL check that was
+// registered over HTTP, which gets a new TTL in case the stopped agent has missed a report.
+func (a *app) countsAgainAfterRestart() bool {
+	return a.hasFailureThreshold() || a.kind == "ttl" && !a.fromFile
 }
 
 func (a *app) hasFailureThreshold() bool {
