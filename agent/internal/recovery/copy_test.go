@@ -203,6 +203,39 @@ func TestAccountHasTheIndexOfEachCompletedMove(t *testing.T) {
 	})
 }
 
+func TestArrived(t *testing.T) {
+	dir := Dir(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		for _, run := range []struct {
+			address   string
+			hasLeader bool
+			step      time.Duration // the error of the wall clock
+			want      time.Duration // after the server has run for a minute
+		}{
+			{"first", true, 0, 0},
+			{"first", true, 0, 0},
+			{"second", false, 0, time.Minute},
+			{"second", true, 0, time.Minute},
+			{"second", true, 0, 2 * time.Minute},
+			{"second", true, -time.Hour, 1},
+			{"third", true, 0, time.Minute},
+			{"third", false, 0, 2 * time.Minute},
+		} {
+			m := &Monitor{
+				Dir: dir, Pool: fakePool{}, Address: run.address, Logger: discard, Now: func() time.Time { return time.Now().Add(run.step) },
+				HasLeader: func() bool { return run.hasLeader }, Voters: func() []string { return []string{"a"} },
+			}
+			m.Load(time.Time{}, time.Time{})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			err := m.Run(ctx)
+			cancel()
+			if got := m.Arrived(); err != nil || got != run.want {
+				t.Errorf("%+v: got %v, %v", run, got, err)
+			}
+		}
+	})
+}
+
 func TestOnlyTheLatestMovesAreKept(t *testing.T) {
 	dir := Dir(t.TempDir())
 	synctest.Test(t, func(t *testing.T) {

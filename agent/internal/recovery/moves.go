@@ -101,6 +101,22 @@ func (m *Monitor) completedMoves() map[string]Move {
 	return completed
 }
 
+// Arrived returns how long ago this server's data was first started at its current address, or zero
+// if the data has never moved. A start that found no leader before it ended does not count.
+func (m *Monitor) Arrived() time.Duration {
+	var last time.Time
+	for _, at := range m.formerAddresses() {
+		if at.IsZero() {
+			return max(time.Since(m.started), 1)
+		}
+		last = latest(last, at)
+	}
+	if last.IsZero() {
+		return 0
+	}
+	return max(m.Now().Sub(last), 1) // the clock may have been set back
+}
+
 // formerAddresses returns the addresses at which this data directory was used before. The caller
 // must not modify the map.
 func (m *Monitor) formerAddresses() moves {

@@ -284,6 +284,44 @@ func TestAccount(t *testing.T) {
 	})
 }
 
+// The server has a leader from second 10 on, and is asked at second 60.
+func TestLed(t *testing.T) {
+	for name, c := range map[string]struct {
+		leaderless Outages
+		step       time.Duration // by how much the wall clock jumps at second 40
+		want       time.Duration
+	}{
+		"no pause":                 {want: 50 * time.Second},
+		"an election":              {leaderless: during(30, 32), want: 50 * time.Second},
+		"time for a recovery":      {leaderless: during(30, 33), want: 27 * time.Second},
+		"the leader has just gone": {leaderless: during(59, 100)},
+		"never a leader":           {leaderless: during(0, 100)},
+		"a suspension":             {step: time.Hour, want: 20 * time.Second},
+		"a clock that is set back": {step: -time.Hour, want: 20 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := &Monitor{
+					Pool: fakePool{}, Logger: discard, Voters: func() []string { return []string{"a"} },
+					HasLeader: func() bool { return !time.Now().Before(second(10)) && !c.leaderless.contains(time.Now()) },
+					Now: func() time.Time {
+						if time.Now().Before(second(40)) {
+							return time.Now()
+						}
+						return time.Now().Add(c.step)
+					},
+				}
+				m.Load(second(-1), time.Time{})
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				if err := m.Run(ctx); err != nil || m.Led() != c.want {
+					t.Errorf("got %v, %v; want %v", m.Led(), err, c.want)
+				}
+			})
+		})
+	}
+}
+
 func TestCheckReplaced(t *testing.T) {
 	for name, c := range map[string]struct {
 		peers  map[string]Status
