@@ -56,7 +56,7 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 	d := &doctor.Doctor{
 		Node: c.NodeName, Datacenter: c.Datacenter, Dev: c.Dev, Router: route.Router{Servers: calls.forward, Remote: calls.remote},
 		Store: st, Inspector: v.inspector, Autopilot: newOperator(p, calls, v, st).AutopilotHealth, Access: st.Access(),
-		OnlyPassing: func() bool { return p.reload.running.Load().DNS.OnlyPassing }, Logger: p.logger,
+		OnlyPassing: func() bool { return p.reload.running.Load().DNS.OnlyPassing }, Witness: calls.witness, Responder: v.responder, Logger: p.logger,
 		Surveyor: &doctor.Surveyor{
 			Inbox: g.surveys, Members: g.members, Servers: calls.forward, Server: c.Server, Report: report, Now: p.network.now,
 		},

@@ -58,15 +58,15 @@ func (c *call) writeRow(cmd any) (*acl.Row, error) {
 	return done.ACL, nil
 }
 
-// aclWarningHeader is the response header for ACL warnings, for example about a part of a policy or
-// auth method that is ignored or unsafe.
-const aclWarningHeader = "X-Muster-Warning"
+// warningHeader is the response header for warnings, for example about a part of a policy or auth
+// method that is ignored or unsafe.
+const warningHeader = "X-Muster-Warning"
 
 // reportACLWarnings adds each warning to the response as a header. If the request is a write, it
 // also logs the warnings, because most clients do not show response headers.
 func reportACLWarnings(c *call, kind, name string, warnings []string) {
 	for _, warning := range warnings {
-		c.w.Header().Add(aclWarningHeader, warning)
+		c.w.Header().Add(warningHeader, warning)
 		if c.r.Method == http.MethodPut {
 			c.h.Logger.Warn("ACL "+kind+" saved with a warning", "name", name, "warning", warning)
 		}

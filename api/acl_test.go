@@ -300,7 +300,7 @@ func TestACLWarningHeader(t *testing.T) {
 		{"GET /v1/acl/policy/name/p", "", `"oprator" (line 1:1) is ignored`},
 		{"PUT /v1/acl/auth-method", `{"Name": "m", "Type": "jwt", "Config": {"JWKSURL": "http://ci.example"}}`, "without TLS"},
 	} {
-		if w := g.ask(root, c.request, c.body); w.Code != 200 || !strings.Contains(w.Header().Get(aclWarningHeader), c.want) {
+		if w := g.ask(root, c.request, c.body); w.Code != 200 || !strings.Contains(w.Header().Get(warningHeader), c.want) {
 			t.Errorf("%s: got %d %v", c.request, w.Code, w.Header())
 		}
 	}

@@ -13,6 +13,11 @@ import (
 // with an empty address instead of an error, as it does when the servers have no quorum. Muster's
 // own tools still get the error, because it names the cause.
 func statusLeader(c *call) (any, error) {
+	if c.h.RefusedBy != nil && !c.isRemote() {
+		if warning := c.h.RefusedBy(); warning != "" {
+			c.w.Header().Set(warningHeader, warning)
+		}
+	}
 	config := &c.h.Config
 	if max(config.DiscoveryFallbackMaxStale, config.DiscoveryMaxStale) <= 0 || c.isRemote() || c.has("consistent") || c.isOwnTool() {
 		return valueOrError(c.h.Status.Leader(c.r.Context(), c.datacenter()))

@@ -21,6 +21,6 @@ func (c *call) warnIfTokenExpires(token, instance, kind, id string) {
 	}
 	const advice = "after that, a failed check takes the instance out of discovery until it registers with a valid token"
 	expires := time.Unix(0, owner.ExpiresAt).UTC().Format(time.RFC3339)
-	c.w.Header().Add(aclWarningHeader, "the token of this registration expires at "+expires+"; "+advice)
+	c.w.Header().Add(warningHeader, "the token of this registration expires at "+expires+"; "+advice)
 	c.h.Logger.Warn("the token of a registration will expire; "+advice, kind, id, "expires", expires)
 }

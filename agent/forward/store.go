@@ -67,6 +67,9 @@ type Config struct {
 	// Recovered reports whether this agent's cluster was created by a quorum recovery. It must work
 	// even while the servers are down. It may be nil.
 	Recovered func() bool
+	// Refusal returns an error while the agent refuses servers that lack its latest data. That error
+	// replaces the usual one of an outage. Refusal may be nil.
+	Refusal func() error
 }
 
 // Store gives access to the replicated state through RPCs to the servers.
@@ -108,6 +111,9 @@ func New(cfg Config) *Store {
 	}
 	if cfg.Exceeded == nil {
 		cfg.Exceeded = func() {}
+	}
+	if cfg.Refusal == nil {
+		cfg.Refusal = func() error { return nil }
 	}
 	if cfg.RoundTrip == nil {
 		cfg.RoundTrip = func(string) time.Duration { return 0 }
@@ -163,6 +169,9 @@ var errNoServer = errors.New("no server is known")
 // None returns the error for a request that no server could serve. last is the error from the last
 // server that was tried, or nil.
 func (s *Store) None(last error) error {
+	if refusal := s.Refusal(); refusal != nil && (last == nil || rpc.TryElsewhere(last)) {
+		last = refusal
+	}
 	if last == nil || errors.Is(last, errNoServer) {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No known Consul servers"}
 	}

@@ -44,6 +44,13 @@ func (j *joiner) join(ctx context.Context, addresses []string) (n int, err error
 	return n, errors.Join(lookupErr, err)
 }
 
+// ResolveJoinList returns the gossip addresses to which join addresses lead. It omits the names that do not
+// resolve.
+func (p *Pool) ResolveJoinList(ctx context.Context, addresses []string) []netip.AddrPort {
+	found, _ := p.joiner.expandAll(ctx, addresses)
+	return found
+}
+
 // expandAll resolves the addresses of a join. The result is valid even if some of them fail.
 func (j *joiner) expandAll(ctx context.Context, addresses []string) ([]netip.AddrPort, error) {
 	if len(addresses) > maxJoin {

@@ -16,15 +16,15 @@ const (
 	RecoveringTag = "recovering"
 )
 
-// sameFamily reports whether two cluster IDs have the same second half. Since release 0.9, a
+// SameFamily reports whether two cluster IDs have the same second half. Since release 0.9, a
 // recovery keeps that half of the ID, so it identifies the clusters that descend from one original
 // cluster.
-func sameFamily(a, b string) bool { return len(a) == 32 && len(b) == 32 && a[16:] == b[16:] }
+func SameFamily(a, b string) bool { return len(a) == 32 && len(b) == 32 && a[16:] == b[16:] }
 
 // recoveredAt returns the time of the recovery that created the cluster of the server with the
 // given tags. The time is encoded in the cluster ID. It returns zero if the ID contains no time.
 func recoveredAt(tags map[string]string) time.Time {
-	if id := tags[ClusterTag]; sameFamily(id, tags[PredecessorTag]) {
+	if id := tags[ClusterTag]; SameFamily(id, tags[PredecessorTag]) {
 		if at, err := strconv.ParseUint(id[8:16], 16, 32); err == nil {
 			return time.Unix(int64(at), 0)
 		}
@@ -38,7 +38,7 @@ func related(a, b map[string]string) bool {
 	if a[ClusterTag] == "" || b[ClusterTag] == "" || a[ClusterTag] == b[ClusterTag] {
 		return false
 	}
-	return sameFamily(a[ClusterTag], b[ClusterTag]) || a[PredecessorTag] == b[ClusterTag] || b[PredecessorTag] == a[ClusterTag] ||
+	return SameFamily(a[ClusterTag], b[ClusterTag]) || a[PredecessorTag] == b[ClusterTag] || b[PredecessorTag] == a[ClusterTag] ||
 		(a[PredecessorTag] != "" && a[PredecessorTag] == b[PredecessorTag])
 }
 

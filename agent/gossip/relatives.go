@@ -99,6 +99,9 @@ func serverAddress(at netip.AddrPort, tags map[string]string) string {
 	return net.JoinHostPort(at.Addr().String(), tags["port"])
 }
 
+// ServerAddress returns the address of a server's RPC port.
+func (m *Member) ServerAddress() string { return serverAddress(m.AddrPort(), m.Tags) }
+
 // ownSide returns a live server of this agent's cluster, and the number of live client agents in
 // that cluster. If this agent is a server, it returns itself.
 func (f *foreignClusters) ownSide() (server candidate, clients int) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/witness"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -24,6 +25,8 @@ const (
 // open to every other server, and each client agent keeps one open to the server that it uses. That
 // call breaks as soon as the process at either end exits, long before gossip would detect the
 // failure.
+//
+// A client agent's call also carries the server's statements for package witness.
 type Keepalive struct {
 	Members *Members
 	// Server is true on a server.
@@ -35,6 +38,9 @@ type Keepalive struct {
 	Closing <-chan struct{}
 	// Renewed carries the signal from Renew to Run. It must have a capacity of one.
 	Renewed chan struct{}
+	// Witness is set on a client agent, and Responder on a server.
+	Witness   *witness.Witness
+	Responder *witness.Responder
 }
 
 // Renew makes Run close all keepalive calls and open new ones.
@@ -47,8 +53,14 @@ func (k *Keepalive) Renew() {
 
 // Answer serves another agent's keepalive call, and blocks until the call ends. It then checks
 // whether that agent has crashed, unless this server is stopping.
-func (k *Keepalive) Answer(ctx context.Context, r *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
-	if err := send(rpc.Reply{More: true}); err != nil {
+func (k *Keepalive) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) (err error) {
+	sendBody := func(reply []byte) error { return send(rpc.Reply{More: true, Body: reply}) }
+	if len(body) == 0 {
+		err = sendBody(nil)
+	} else {
+		err = k.Responder.Stream(ctx, body, k.Closing, sendBody)
+	}
+	if err != nil && ctx.Err() == nil {
 		return err
 	}
 	select {
@@ -147,10 +159,16 @@ func (k *Keepalive) wanted() map[string]bool {
 // holdCall keeps a call open to one server until the call breaks or ctx is canceled.
 func (k *Keepalive) holdCall(ctx context.Context, id string) {
 	answered := false
-	err := k.Calls.Query(ctx, id, &rpc.QueryRequest{From: k.Members.ID, Query: method.Keepalive.Request()}, func(rpc.Reply) error {
-		answered = true
-		k.Servers.Served(id)
-		return nil
+	request, receive := []byte(nil), func([]byte) error { return nil }
+	if k.Witness != nil {
+		request, receive = k.Witness.Follow(ctx)
+	}
+	err := k.Calls.Query(ctx, id, &rpc.QueryRequest{From: k.Members.ID, Query: method.Keepalive.Request(request)}, func(r rpc.Reply) error {
+		if !answered {
+			answered = true
+			k.Servers.Served(id)
+		}
+		return receive(r.Body)
 	})
 	if ctx.Err() != nil {
 		return

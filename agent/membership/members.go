@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 	"fmt"
-	"net"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -72,7 +71,7 @@ func (m *Members) ServerName(id string) string {
 // Resolve returns the RPC address of the server with the node ID.
 func (m *Members) Resolve(id string) (string, error) {
 	if server, ok := m.Server(id); ok {
-		return net.JoinHostPort(server.Addr.String(), server.Tags["port"]), nil
+		return server.ServerAddress(), nil
 	}
 	return "", fmt.Errorf("no server with the ID %s is a member", id)
 }

@@ -11,8 +11,8 @@ const (
 	// EventOfPeople is a user event, which a user fires to all agents. Package events defines the
 	// payload.
 	EventOfPeople byte = 2
-	// eventForgotten announces that the catalog had lost a member's node. The payload is the
-	// member's name, or is empty if many nodes were lost.
+	// eventForgotten announces that the catalog had lost a member's node, or that a clone may have
+	// overwritten it. The payload is the member's name, or is empty if many nodes were lost.
 	eventForgotten byte = 3
 	// EventSurvey asks every agent to send its report to a server that examines the datacenter.
 	EventSurvey byte = 4
@@ -35,7 +35,7 @@ func (c *Cluster) TellReplaced() error {
 }
 
 // TellForgotten asks the agents of the named members to run an anti-entropy sync, because the
-// catalog had lost their nodes.
+// catalog had lost their nodes, or has the data of their clones.
 func (c *Cluster) TellForgotten(names []string) error {
 	if len(names) > maxForgotten {
 		return c.pool.Broadcast(eventForgotten, nil)
@@ -61,7 +61,7 @@ func (c *Cluster) Hear(kind byte, payload []byte) {
 		if len(payload) > 0 && c.name != string(payload) {
 			return
 		}
-		c.logger.Info("nodes were missing from the catalog; starting an anti-entropy sync")
+		c.logger.Info("nodes were missing from the catalog, or were overwritten; starting an anti-entropy sync")
 	case eventSuccessor:
 		c.queueSuccessor(payload)
 		return

@@ -33,6 +33,9 @@ var _ api.Status = (*Status)(nil)
 // Leader returns the leader's RPC address, or "" if no leader is known.
 func (s *Status) Leader(ctx context.Context, dc string) (string, error) {
 	now, err := s.fetch(ctx, dc)
+	if err == nil && now.Leader == "" && !mvcc.IsRemote(dc, s.Servers.Datacenter) {
+		err = s.Servers.Refusal() // a former server without a quorum can respond during a refusal
+	}
 	return now.Leader, err
 }
 

@@ -17,26 +17,34 @@ type callbackError struct{ error }
 // returns an error, Query ends the call and returns that error.
 func (c *Client) Query(ctx context.Context, to string, r *QueryRequest, each func(Reply) error) error {
 	head := request{from: r.From, token: r.Token, datacenter: r.Options.Datacenter, forwarded: r.Forwarded, options: r.Options, have: r.Have}
-	do := func(conn *clientConn) (err error) {
-		streaming, s := newReplyStream(ctx, conn, r.Sharing != Unshared)
-		defer s.close()
-		buf, first := head.append(newHead(headRoom+head.stringBytes(), len(r.Query)), true, len(r.Query), MaxMessageBytes)
-		desc := &oneMessage
-		if first < len(r.Query) {
-			desc = &service.Streams[1]
-		}
-		if s.ClientStream, err = conn.grpc.NewStream(streaming, desc, queryMethod); err != nil {
+	do := func(conn *clientConn) error {
+		if err := c.permit(ctx, to, conn, r); err != nil {
 			return err
 		}
-		if err := sendParts(s.ClientStream, joined(buf, r.Query[:first]), r.Query[first:]); err != nil {
-			return err
-		}
-		return c.receiveReplies(ctx, &s, r, each)
+		return c.query(ctx, conn, &head, r, each)
 	}
 	if r.Expires {
 		return c.callExpiring(ctx, expiringCall{to, &head, len(r.Query), r.Short, do})
 	}
 	return c.call(ctx, to, &head, len(r.Query), r.Short, do)
+}
+
+// query sends a query on a connection, and passes each reply to each.
+func (c *Client) query(ctx context.Context, conn *clientConn, head *request, r *QueryRequest, each func(Reply) error) (err error) {
+	streaming, s := newReplyStream(ctx, conn, r.Sharing != Unshared)
+	defer s.close()
+	buf, first := head.append(newHead(headRoom+head.stringBytes(), len(r.Query)), true, len(r.Query), MaxMessageBytes)
+	desc := &oneMessage
+	if first < len(r.Query) {
+		desc = &service.Streams[1]
+	}
+	if s.ClientStream, err = conn.grpc.NewStream(streaming, desc, queryMethod); err != nil {
+		return err
+	}
+	if err := sendParts(s.ClientStream, joined(buf, r.Query[:first]), r.Query[first:]); err != nil {
+		return err
+	}
+	return c.receiveReplies(ctx, &s, r, each)
 }
 
 // oneMessage is the stream description for a query that fits into one message. gRPC then ends the

@@ -21,6 +21,7 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/route"
+	"github.com/muster-sd/muster/agent/internal/witness"
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -49,7 +50,10 @@ type Doctor struct {
 	Access *access.Access
 	// OnlyPassing reports whether DNS omits instances with warnings.
 	OnlyPassing func() bool
-	Logger      *slog.Logger
+	// Witness is set on a client agent, and Responder on a server.
+	Witness   *witness.Witness
+	Responder *witness.Responder
+	Logger    *slog.Logger
 }
 
 var _ api.Doctor = (*Doctor)(nil)
@@ -91,6 +95,11 @@ func (d *Doctor) serve(ctx context.Context, o mvcc.ReadOptions, e examination) (
 	}
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	if d.Witness != nil {
+		if refusal, ok := d.Witness.Refusal(); ok {
+			return d.examineRefusing(ctx, f, o.Token, refusal), nil
+		}
+	}
 	caller, err := d.caller(ctx, o.Token)
 	switch {
 	case errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) && !access.IsUnreachable(err): // even if the leader has not confirmed the denial
@@ -208,6 +217,8 @@ func (d *Doctor) examine(ctx context.Context, f *findings, token string, caller 
 func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey func() results) api.Diagnosis {
 	o, caller := mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}, f.caller
 	f.examiner, f.view = d.Node, d.Inspector.Machine.View()
+	refusers := d.Responder.Refusers()
+	f.checkRefusers(refusers)
 	var probes sync.WaitGroup
 	f.servers.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
 	if isRecovery(caller) {
@@ -218,8 +229,9 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 		history := d.Inspector.Machine.History()
 		records, _ := history.Since(history.Oldest())
 		probes.Go(func() {
-			members := d.Inspector.Members.Members()
+			members := withoutRefusers(d.Inspector.Members.Members(), refusers)
 			surveyed := survey()
+			surveyed.members = withoutRefusers(surveyed.members, refusers)
 			f.checkMembers(members, surveyed.tested)
 			f.checkAgents(surveyed.members, surveyed)
 			f.skipNewcomers(members, surveyed.members)

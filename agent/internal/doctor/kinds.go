@@ -113,6 +113,7 @@ var (
 	kindTagMissing      = declare(kind{code: "tag-missing", severity: warning, check: checkService})
 	kindServiceMissing  = declare(kind{code: "service-missing", severity: warning, check: checkService, explainedBy: []*kind{kindRejected}})
 	kindTwoClusters     = declare(kind{code: "two-clusters", severity: failure, check: checkJoin})
+	kindRefusedServer   = declare(kind{code: "server-refused", severity: failure, check: checkJoin})
 	kindNewCluster      = declare(kind{code: "new-cluster", severity: failure, check: checkJoin})
 
 	kindCannotJoin = declare(kind{code: "cannot-join", severity: failure, check: checkJoin, unsynced: true, title: "Agents cannot join the cluster."})

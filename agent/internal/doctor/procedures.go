@@ -16,6 +16,7 @@ const (
 	emptyServersProcedure = "docs/operations/recovery.md#restoring-into-empty-servers"
 	twoClustersProcedure  = "docs/operations/recovery.md#two-clusters"
 	formerServerProcedure = "docs/operations/recovery.md#former-servers-after-a-recovery"
+	refusalProcedure      = "docs/operations/recovery.md#client-agents-that-refuse-a-server"
 	upgradeProcedure      = "docs/operations/upgrading.md#rolling-upgrade"
 )
 

@@ -190,8 +190,10 @@ func (c *client) run(ctx context.Context) {
 func (c *client) connect(ctx context.Context, id string) (served bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var subscribed sync.WaitGroup
-	cancel(c.calls.Query(ctx, id, &rpc.QueryRequest{Query: method.Keepalive.Request()}, func(rpc.Reply) error {
-		c.connected.Store(true)
+	cancel(c.calls.Query(ctx, id, &rpc.QueryRequest{Query: method.Keepalive.Request([]byte(`{"Agent": "fleet"}`))}, func(rpc.Reply) error {
+		if c.connected.Swap(true) {
+			return nil // a statement for the agent's witness
+		}
 		c.store.Servers.Served(id)
 		c.offline.Unlock()
 		subscribed.Go(func() { cancel(c.subscribe(ctx, id)) })

@@ -149,8 +149,8 @@ func (r *recoveries) oldHostsReturn() {
 }
 
 // oldHostsBootFirst moves the servers to new hosts. After a power cut, the old hosts boot first and
-// acknowledge a write. Neither group may stop by itself, and the cluster's health verdict must
-// report the conflict until the operator acts.
+// acknowledge the write of a direct client. Neither group may stop by itself, and the cluster's
+// health verdict must report the conflict until the operator acts.
 func (r *recoveries) oldHostsBootFirst() {
 	old := r.move()
 	for _, s := range old {
@@ -159,13 +159,13 @@ func (r *recoveries) oldHostsBootFirst() {
 	crashAll(r.servers...)
 	startAll(old...)
 	r.awaitLeads(old...)
-	r.awaitRequest(r.clients[0], "PUT /v1/kv/elsewhere", "")
+	r.awaitRequest(old[0], "PUT /v1/kv/elsewhere", "")
 	startAll(r.servers...)
 	sleep(r.ctx, 30*time.Second)
 	if len(old) == 1 && r.seed%2 == 0 {
 		sleep(r.ctx, 2*time.Minute) // the report must outlast the incidents of the first contact
 	}
-	for _, s := range []*server{old[0], r.servers[0], r.clients[0]} {
+	for _, s := range []*server{old[0], r.servers[0]} {
 		r.expectDoctor(s, "two hosts have the same node ID")
 	}
 	crashAll(old...)

@@ -54,6 +54,15 @@ func TestRecoveries(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		runStory(t, fmt.Sprint("old hosts return, of ", size), size, (*recoveries).oldHostsReturn)
 		runStory(t, fmt.Sprint("old hosts boot first, of ", size), size, (*recoveries).oldHostsBootFirst)
+		runStory(t, fmt.Sprint("wiped, of ", size), size, (*recoveries).wipedServers)
+	}
+	for name, start := range map[string]impostor{
+		"copies": (*recoveries).outdatedCopies, "second cluster": (*recoveries).secondCluster, "rehearsal": (*recoveries).rehearsedRecovery,
+	} {
+		runStory(t, "refused "+name+", return of 1", 1, refusalStory(start, (*recoveries).ownServersReturn))
+		runStory(t, "refused "+name+", return of 3", 3, refusalStory(start, (*recoveries).ownServersReturn))
+		runStory(t, "refused "+name+", join", 3, refusalStory(start, (*recoveries).operatorJoins))
+		runStory(t, "refused "+name+", expiry", 1, refusalStory(start, (*recoveries).refusalExpires))
 	}
 }
 

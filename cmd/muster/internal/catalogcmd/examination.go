@@ -67,7 +67,7 @@ func (e examination) connectionFault() *client.Finding {
 	}
 	for _, f := range d.Findings {
 		// An agent that cannot validate the token names no examiner, and reports only its own links.
-		if (f.Kind == "no-server" && f.Node == d.Examiner) || (f.Kind == "server-link" && d.Examiner == "") {
+		if ((f.Kind == "no-server" || f.Kind == "server-refused") && f.Node == d.Examiner) || (f.Kind == "server-link" && d.Examiner == "") {
 			return &f
 		}
 	}

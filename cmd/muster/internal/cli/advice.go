@@ -36,6 +36,14 @@ services, checks and maintenance mode can still be read and changed.
 `
 )
 
+// A part of the error message of an agent that refuses a server, and the advice that is printed
+// after it. The message already has the remedy.
+const (
+	refusesServer       = noServers + ": this agent refuses"
+	refusesServerAdvice = `See docs/operations/recovery.md#client-agents-that-refuse-a-server.
+`
+)
+
 const allUnreachableAdvice = `All of these agents are down, or this host cannot reach them. Check the network, and run
 "sudo muster doctor" on their hosts.
 `
@@ -116,7 +124,8 @@ const (
 // adviceFor returns the advice for a known error message, or "".
 func adviceFor(text string) string {
 	for _, known := range []struct{ message, advice string }{
-		{NoLeader, noLeaderAdvice}, {noServers, noServersAdvice}, {aclDisabled, aclDisabledAdvice}, {noToken, noTokenAdvice},
+		{NoLeader, noLeaderAdvice}, {refusesServer, refusesServerAdvice}, {noServers, noServersAdvice},
+		{aclDisabled, aclDisabledAdvice}, {noToken, noTokenAdvice},
 		{bootstrapped, bootstrappedAdvice}, {unknownMethod, unknownMethodAdvice}, {unknownToken, unknownTokenAdvice},
 		{noLocalTokens, tokenReplicationAdvice}, {noAuthMethods, tokenReplicationAdvice},
 		{unknownCA, unknownCAAdvice}, {nameMismatch, nameMismatchAdvice}, {certificateRequired, certificateRequiredAdvice}, {plainHTTP, plainHTTPAdvice},

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
+	"net/http"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -44,9 +46,14 @@ func (r *healthRunner) Run(streams cli.Streams, _ []string) error {
 	if r.timeout <= 0 {
 		return fmt.Errorf("-timeout must be positive, got %s", r.timeout)
 	}
-	client, err := r.connection.Client()
+	config, err := r.connection.Config()
 	if err != nil {
 		return err
+	}
+	config.HttpClient.Transport = printWarnings{config.HttpClient.Transport, streams.Err}
+	client, err := api.NewClient(config)
+	if err != nil {
+		return r.connection.AddressError(err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), r.timeout)
 	defer cancel()
@@ -74,6 +81,22 @@ func (r *healthRunner) Run(streams cli.Streams, _ []string) error {
 		fmt.Fprintf(streams.Out, "The agent is running. The leader is %s.\n", leader)
 	}
 	return nil
+}
+
+// printWarnings prints the warnings in the agent's response headers, which the client library hides.
+type printWarnings struct {
+	next http.RoundTripper
+	to   io.Writer
+}
+
+func (p printWarnings) RoundTrip(request *http.Request) (*http.Response, error) {
+	response, err := p.next.RoundTrip(request)
+	if err == nil {
+		for _, warning := range response.Header.Values("X-Muster-Warning") {
+			fmt.Fprintln(p.to, "Warning:", cli.Printable(warning))
+		}
+	}
+	return response, err
 }
 
 // ping sends a request that the agent can answer by itself, without contacting a server.
