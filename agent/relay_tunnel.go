@@ -42,7 +42,8 @@ func (a *Agent) connectTunnels() {
 			continue
 		}
 		port.tunnel = func(ctx context.Context, id string, timeout time.Duration) (net.Conn, error) {
-			// Only gossip decides. A refusal is not authenticated, so it must not lead to plain text.
+			// The server's gossip tags decide whether to use a tunnel. A refusal at the server port is
+			// not authenticated, so it must never lead to plain text.
 			server, _ := a.members.Server(id)
 			l := relay.Advertised(server, port.name, netip.Addr{})
 			if !l.Tunnel || !dialer.Encrypts(id) {

@@ -218,7 +218,6 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 	o, caller := mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}, f.caller
 	f.examiner, f.view = d.Node, d.Inspector.Machine.View()
 	refusers := d.Responder.Refusers()
-	f.checkRefusers(refusers)
 	var probes sync.WaitGroup
 	f.servers.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
 	if isRecovery(caller) {
@@ -263,6 +262,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 	if f.isLeaderless() {
 		f.adviseFormerServer(d.Inspector.Members.Relatives(), d.Inspector.Members.Members())
 	}
+	f.checkRefusers(refusers)
 	return f.diagnosis()
 }
 

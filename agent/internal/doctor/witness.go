@@ -20,32 +20,34 @@ func (d *Doctor) examineRefusing(ctx context.Context, f *findings, token string,
 		// The refusal causes these findings, and their remedies would be wrong.
 		f.found = slices.DeleteFunc(f.found, func(finding api.Finding) bool { return finding.Check == checkJoin })
 	}
-	f.addCause(api.Finding{Kind: kindRefusedServer.code, Node: f.examiner,
+	f.addCause(api.Finding{Kind: kindRefusedServer.code, Node: f.examiner, Command: r.Command(), RunOn: "the server at " + r.Server.Addr().String(),
 		Summary: fmt.Sprintf("This agent refuses the server at %s %s.", r.Server, r.Explanation()),
 		Fix:     r.Advice() + ". See " + refusalProcedure + "."})
 	f.skip(checkAll, "Other agents and the catalog were not examined, because this agent uses no server.")
 	return f.diagnosis()
 }
 
-// checkRefusers reports the client agents that refuse this server.
+// checkRefusers reports the client agents that refuse this server. Those agents ignore this server's
+// gossip, which looks like a fault of the network, or like a failed join. checkRefusers removes such
+// findings, so the caller must wait for all other checks first.
 func (f *findings) checkRefusers(refusers []witness.Refuser) {
 	if len(refusers) == 0 {
 		return
 	}
+	refuses, command := map[string]bool{}, "muster join ADDRESS"
 	var names []string
-	var command string
 	for _, r := range refusers {
-		if f.sees(acl.Node, r.Name) {
-			if names = append(names, r.Name); command == "" {
-				command = r.Command()
-			}
+		if refuses[r.Name] = true; f.sees(acl.Node, r.Name) {
+			names, command = append(names, r.Name), r.Command()
 		}
 	}
+	f.found = slices.DeleteFunc(f.found, func(finding api.Finding) bool { return finding.Kind == kindCannotJoin.code && refuses[finding.Node] })
+	f.notes = slices.DeleteFunc(f.notes, func(n api.Note) bool { return n.Check == checkLog })
 	summary := fmt.Sprintf("Client agents refuse server %s %s", f.examiner, refusers[0].Explanation())
 	if slices.Sort(names); len(names) > 0 {
 		summary += ": " + nameList(names)
 	}
-	f.addCause(api.Finding{Kind: kindRefusedServer.code, Node: f.examiner, Summary: summary + ".", Command: command,
+	f.addCause(api.Finding{Kind: kindRefusedServer.code, Node: f.examiner, Summary: summary + ".", Command: command, RunOn: f.examiner,
 		Fix: fmt.Sprintf(`If the agents' former servers can return, stop this cluster's servers, and start the former ones. If they are gone for good, `+
 			`run "muster join" on server %s, with the address of any client agent. See %s.`, f.examiner, refusalProcedure)})
 }

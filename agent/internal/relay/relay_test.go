@@ -56,11 +56,17 @@ func echo(t *testing.T, id string) Server {
 }
 
 func TestRelayPrefersHealthyServer(t *testing.T) {
-	for healthy, want := range map[string]string{"a": "to a", "b": "to b", "unreachable": "to a"} {
-		servers, l := []Server{{"unreachable", "127.0.0.1:0"}, echo(t, "a"), echo(t, "b")}, listen(t)
+	for healthy, want := range map[string]string{"a": "to a", "b": "to b", "unreachable": "to a", "outdated": "to a"} {
+		servers, l := []Server{{"unreachable", "127.0.0.1:0"}, echo(t, "outdated"), echo(t, "a"), echo(t, "b")}, listen(t)
 		r := Relay{
-			Servers:  func() []Server { return servers },
-			Healthy:  func(_ context.Context, id string) bool { return id == healthy },
+			Servers: func() []Server { return servers },
+			Healthy: func(_ context.Context, id string) bool { return id == healthy },
+			Admit: func(_ context.Context, s Server) error {
+				if s.ID == "outdated" {
+					return ErrNoServer
+				}
+				return nil
+			},
 			Rejected: func(_ net.Addr, err error) { t.Error(err) },
 		}
 		var running sync.WaitGroup

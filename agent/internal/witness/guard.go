@@ -93,7 +93,7 @@ func (w *Witness) Admit(ctx context.Context, server gossip.Member) error {
 }
 
 // knows reports whether the agent may use the server at an RPC address without a comparison. That
-// is the case if all live servers run where the agent has seen its cluster before, so a cluster that
+// is the case if all live servers run where the latest statement has listed them, so a cluster that
 // stays in place needs no additional round trip.
 //
 // The other servers count too, because a known server would pass a write on to an outdated leader.
@@ -109,9 +109,7 @@ func (w *Witness) knows(id, address string) bool {
 		if m.Status != gossip.Alive {
 			continue
 		}
-		at := m.AddrPort()
-		isFamiliar := slices.Contains(w.memory.Voters, at) || slices.Contains(w.companions, at)
-		if !isFamiliar || !mayBelongTo(m, w.memory.Cluster) {
+		if !slices.Contains(w.memory.Live, m.AddrPort()) || !mayBelongTo(m, w.memory.Cluster) {
 			return false
 		}
 		listed = listed || (m.ID == id && m.ServerAddress() == address)

@@ -12,9 +12,11 @@ import (
 // memory is what a client agent has seen of its cluster. It is saved as JSON, and its times are by
 // the agent's wall clock. A memory without a cluster ID accepts all servers.
 type memory struct {
-	Cluster  string
-	Position consensus.Position
-	Voters   []netip.AddrPort
+	Cluster string
+	// Former is the ID of the cluster from which the agent has moved to this one.
+	Former       string `json:",omitempty"`
+	Position     consensus.Position
+	Voters, Live []netip.AddrPort
 	// Seen is the time of the latest accepted statement.
 	Seen time.Time
 	// Led holds the latest periods in which the cluster certainly had a leader, oldest first.
@@ -62,8 +64,10 @@ func (m *memory) judge(s *received, around surroundings) Reason {
 	joinList := around.joinList()
 	isListed := func(at netip.AddrPort) bool { return slices.Contains(joinList, at) }
 	awaited := m.isQuorum(slices.DeleteFunc(vacant, func(at netip.AddrPort) bool { return !isListed(at) }))
-	if !awaited && slices.ContainsFunc(s.Voters, isListed) {
-		return "" // the operator has replaced the former servers in retry_join
+	if slices.ContainsFunc(s.Voters, isListed) && (!awaited || s.Cluster == m.Former) {
+		// The operator has replaced the remembered servers in retry_join, or the agent returns from
+		// a cluster to which it had moved while its real servers were down.
+		return ""
 	}
 	switch {
 	case s.Cluster == m.Cluster:
@@ -103,13 +107,17 @@ func (m *memory) vacantAddresses(s *received, members []gossip.Member) []netip.A
 // with returns the memory after the agent has accepted a statement. It does not modify the slices
 // of m.
 func (m memory) with(s *received) memory {
-	if !m.continues(s) {
+	switch {
+	case m.continues(s):
+	case s.Cluster == m.Cluster || s.Cluster == m.Former:
 		m = memory{Cluster: s.Cluster}
+	default:
+		m = memory{Cluster: s.Cluster, Former: m.Cluster}
 	}
 	if s.Position.Index >= m.Position.Index { // a follower can lag behind the previous server
 		m.Position = s.Position
 	}
-	m.Voters, m.Seen = s.Voters, s.earliest
+	m.Voters, m.Live, m.Seen = s.Voters, s.Live, s.earliest
 	// Periods from after the statement are left over from before a backward step of the clock.
 	m.Led = slices.DeleteFunc(slices.Clone(m.Led), func(p period) bool { return p.To.After(s.latest) })
 	led := period{s.latest.Add(-s.Led), s.earliest}

@@ -182,9 +182,9 @@ func (s *Responder) state(ctx context.Context, r Request, arrived time.Time) (St
 		}
 	} else {
 		out = Statement{
-			Cluster: cluster, Lacks: lacks, Position: s.latestPosition(), Voters: s.voters(),
-			Led: s.Led(), Recovered: s.Recovered(), Arrived: s.Arrived(),
+			Cluster: cluster, Lacks: lacks, Position: s.latestPosition(), Led: s.Led(), Recovered: s.Recovered(), Arrived: s.Arrived(),
 		}
+		out.Voters, out.Live = s.addresses()
 	}
 	if at := s.joined.Load(); at != nil && (out.Joined == 0 || time.Since(*at) < out.Joined) {
 		out.Joined = max(time.Since(*at), 1)
@@ -216,14 +216,17 @@ func (s *Responder) latestPosition() consensus.Position {
 	return *p
 }
 
-// voters returns the sorted gossip addresses of the Raft voters.
-func (s *Responder) voters() (addresses []netip.AddrPort) {
-	servers := s.Members.Servers()
-	for _, peer := range s.Raft.Peers() {
-		if i := slices.IndexFunc(servers, func(m gossip.Member) bool { return m.ID == peer.ID }); i >= 0 && peer.Voter {
-			addresses = append(addresses, servers[i].AddrPort())
+// addresses returns the gossip addresses of the Raft voters, in sorted order, and of the live servers.
+func (s *Responder) addresses() (voters, live []netip.AddrPort) {
+	peers := s.Raft.Peers()
+	for _, m := range s.Members.Servers() {
+		if slices.ContainsFunc(peers, func(p consensus.Peer) bool { return p.ID == m.ID && p.Voter }) {
+			voters = append(voters, m.AddrPort())
+		}
+		if m.Status == gossip.Alive {
+			live = append(live, m.AddrPort())
 		}
 	}
-	slices.SortFunc(addresses, netip.AddrPort.Compare)
-	return addresses
+	slices.SortFunc(voters, netip.AddrPort.Compare)
+	return voters, live
 }

@@ -41,8 +41,8 @@ type Statement struct {
 	Lacks bool `json:",omitempty"`
 	// Position is a recently committed log entry.
 	Position consensus.Position `json:",omitzero"`
-	// Voters holds the gossip addresses of the Raft voters.
-	Voters []netip.AddrPort `json:",omitempty"`
+	// Voters holds the gossip addresses of the Raft voters, and Live those of all live servers.
+	Voters, Live []netip.AddrPort `json:",omitempty"`
 	// These are the times since the cluster last had no leader, since a recovery created it, since
 	// the server's data came to its current address, and since an operator last ran "muster join"
 	// there. Zero means that the event has not happened, or that its time is unknown.
