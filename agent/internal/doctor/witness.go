@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/muster-sd/muster/agent/gossip"
@@ -42,7 +43,7 @@ func (f *findings) checkRefusers(refusers []witness.Refuser) {
 		}
 	}
 	f.found = slices.DeleteFunc(f.found, func(finding api.Finding) bool { return finding.Kind == kindCannotJoin.code && refuses[finding.Node] })
-	f.notes = slices.DeleteFunc(f.notes, func(n api.Note) bool { return n.Check == checkLog })
+	maps.DeleteFunc(f.agentNotes, func(n api.Note, _ []string) bool { return n.Check == checkLog })
 	summary := fmt.Sprintf("Client agents refuse server %s %s", f.examiner, refusers[0].Explanation())
 	if slices.Sort(names); len(names) > 0 {
 		summary += ": " + nameList(names)
