@@ -21,6 +21,8 @@ type Node struct {
 	lease     *lease
 	applied   *applied
 	opened    time.Time
+	// openedAppended is the result of [Node.OpenedAppended].
+	openedAppended time.Time
 
 	gate         *gate
 	proposals    proposals
@@ -84,6 +86,7 @@ func Open(cfg Config) (*Node, error) {
 		stopping:   make(chan struct{}), abandoned: make(chan struct{}), ended: make(chan struct{}),
 		transferring: make(chan struct{}, 1), drainTimeout: DrainTimeout,
 	}
+	n.openedAppended = stores.appendedAt(n.OpenedIndex())
 	n.lease = &lease{
 		clock: n.clock, wall: cfg.Now, duration: cfg.timeout() * leasePart / leaseWhole, self: cfg.ID,
 		members: n.members, renewed: n.notifyLeaderChange, peers: make(map[string]*peerAcks),

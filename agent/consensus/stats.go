@@ -109,13 +109,3 @@ func (s Stats) Map() map[string]string {
 		"snapshot_version_min": number(s.SnapshotVersionMin), "snapshot_version_max": number(s.SnapshotVersionMax),
 	}
 }
-
-// LastAppended returns the time at which a leader appended the last entry of the log, or the zero
-// time if the log is empty.
-func (n *Node) LastAppended() time.Time {
-	var entry raft.Log
-	if n.stores.entries.GetLog(n.raft.LastIndex(), &entry) != nil {
-		return time.Time{}
-	}
-	return entry.AppendedAt
-}
