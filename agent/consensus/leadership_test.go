@@ -64,6 +64,41 @@ func TestHaltedServerDoesNotLead(t *testing.T) {
 	})
 }
 
+func TestLeaderAwaitsServing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		allowed := make(chan struct{})
+		cfg := alone("", new(counter))
+		cfg.AwaitServing = func(ctx context.Context) {
+			select {
+			case <-allowed:
+			case <-ctx.Done():
+			}
+		}
+		n := open(t, cfg)
+		defer stop(t, n)
+		if _, err := n.Bootstrap(); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), ApplyTimeout)
+		defer cancel()
+		if err := n.WaitLeader(ctx); !errors.Is(err, ErrNoLeader) {
+			t.Fatalf("before the server may serve: %v", err)
+		}
+		allowed <- struct{}{}
+		if synctest.Wait(); !n.Leading() {
+			t.Error("does not lead once it may serve")
+		}
+		n.endTerm(nil)
+		ended := n.beginTerm()
+		synctest.Wait()
+		n.endTerm(ended)
+		if synctest.Wait(); n.Leading() {
+			t.Error("leads in a term that ended during the wait")
+		}
+	})
+}
+
 func TestWhileLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -38,6 +38,15 @@ const (
 	// it no reason to stop. Such requests go to servers of a recovered cluster, and to processes
 	// with this server's node ID.
 	recheckInterval = 2 * time.Second
+	// restartSearchTime is how long a restarted server looks for a recovered cluster before it serves
+	// as the leader. It allows for a few round trips in a LAN, and is usually shorter than an
+	// election among several servers.
+	restartSearchTime = 300 * time.Millisecond
+	// decisionLimit is how long a new leader waits for the decision whether a recovered cluster has
+	// replaced its own. It allows for three status requests, recheckInterval apart.
+	decisionLimit = 5 * time.Second
+	// rounding is the most by which the time in a recovered cluster's ID is rounded up.
+	rounding = time.Second
 	// noticeTime is how long a server whose cluster was replaced by a recovery waits before it
 	// stops. The delay lets its message about the recovery leave the host for the other servers.
 	noticeTime = 100 * time.Millisecond

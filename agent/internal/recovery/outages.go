@@ -16,6 +16,12 @@ func (list Outages) contains(t time.Time) bool {
 	return slices.ContainsFunc(list, func(o Outage) bool { return t.After(o.From) && t.Before(o.To) })
 }
 
+// mayContain reports whether a recovery may have begun during one of the periods, given the rounded
+// time in the recovered cluster's ID.
+func (list Outages) mayContain(rounded time.Time) bool {
+	return list.contains(rounded) || list.contains(rounded.Add(-rounding))
+}
+
 // intersect returns the periods that both lists cover, limited to the latest maxOutages.
 func (list Outages) intersect(other Outages) (both Outages) {
 	for _, a := range list {

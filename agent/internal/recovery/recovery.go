@@ -4,7 +4,8 @@
 //
 // [Turn] decides whether a server that an operator has prepared for a recovery may begin it.
 // [Monitor] decides whether a running server must stop, because a recovery has replaced its cluster
-// or its data is a copy. DESIGN.md has the rules and their reasons.
+// or its data is a copy. [Gate] keeps a new leader from serving until the Monitor has decided about
+// a recovery. DESIGN.md has the rules and their reasons.
 package recovery
 
 import (
