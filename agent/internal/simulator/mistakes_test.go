@@ -21,7 +21,8 @@ var mistakesFlag = flag.Int("mistakes", 5, "number of histories of TestRecoveryM
 
 // TestRecoveryMistakes starts servers with diverged Raft logs next to a cluster: servers from
 // before a recovery, and one that was prepared for a recovery by mistake. The cluster must lose no
-// acknowledged write, and must accept no token that it has deleted.
+// acknowledged write, and must accept no token that it has deleted. The servers from before the
+// recovery must acknowledge no write.
 func TestRecoveryMistakes(t *testing.T) {
 	parallel.Long(t)
 	first := cmp.Or(*seedFlag, uint64(time.Now().UnixMicro()))
@@ -119,7 +120,11 @@ func (m *mistakes) run() {
 			if s.running() != nil {
 				crashAll(s)
 			}
-			s.start()
+			if s.givenUp.Load() {
+				m.startFormer(s)
+			} else {
+				s.start()
+			}
 			sleep(m.ctx, 2*time.Second)
 		})
 	}
@@ -130,6 +135,25 @@ func (m *mistakes) run() {
 		sleep(m.ctx, upTo(m.rand, 5*time.Second))
 	}
 	m.awaitModel(m.clients, repairTime)
+}
+
+// startFormer starts servers from before a recovery, which can reach the recovered cluster. Their
+// short timeouts let them elect a leader early. An application keeps writing at each server until
+// it stops, and none of those writes may be acknowledged.
+func (m *mistakes) startFormer(servers ...*server) {
+	for _, s := range servers {
+		s.multiplier = 1
+		s.start()
+		started := s.running()
+		m.tasks.Go(func() {
+			for started != nil && s.running() == started && sleep(m.ctx, 20*time.Millisecond) {
+				if _, err := m.request(m.ctx, s, "PUT /v1/kv/lost", "", nil); err == nil {
+					m.fail("the former server %s has acknowledged a write", s.name)
+					return
+				}
+			}
+		})
+	}
 }
 
 func (m *mistakes) restartServers() {

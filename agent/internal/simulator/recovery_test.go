@@ -31,7 +31,6 @@ type recoveries struct {
 func TestRecoveries(t *testing.T) {
 	parallel.Long(t)
 	for name, story := range map[string]func(*recoveries){
-		"returning quorum":         (*recoveries).returningQuorum,
 		"simultaneous":             (*recoveries).simultaneous,
 		"several survivors":        (*recoveries).severalSurvivors,
 		"repeated":                 (*recoveries).repeated,
@@ -52,6 +51,7 @@ func TestRecoveries(t *testing.T) {
 		runStory(t, name, 3, story)
 	}
 	for _, size := range []int{1, 3} {
+		runStory(t, fmt.Sprint("returning quorum, of ", size), size, (*recoveries).returningQuorum)
 		runStory(t, fmt.Sprint("old hosts return, of ", size), size, (*recoveries).oldHostsReturn)
 		runStory(t, fmt.Sprint("old hosts boot first, of ", size), size, (*recoveries).oldHostsBootFirst)
 		runStory(t, fmt.Sprint("wiped, of ", size), size, (*recoveries).wipedServers)
@@ -202,10 +202,11 @@ func (r *recoveries) expectDoctor(s *server, want ...string) (body string) {
 
 // returningQuorum brings back a quorum of the former servers after a recovery. They reach the
 // recovered cluster either when they start, or only after they have elected a leader and restarted.
+// In the first case, they must acknowledge no write.
 func (r *recoveries) returningQuorum() {
-	backup, former := r.backup(), r.all[:3]
+	backup, former := r.backup(), r.servers
 	r.lose()
-	if r.seed%4 < 2 {
+	if r.seed%4 < 2 && len(former) == 3 {
 		former = r.all[:2]
 		r.all[2].prepareAsSurvivor()
 		r.continueOn(time.Second, r.all[2])
@@ -219,9 +220,11 @@ func (r *recoveries) returningQuorum() {
 		r.awaitLeads(former...)
 		sleep(r.ctx, 10*time.Second)
 		crashAll(former...)
+		startAll(former...)
+		sleep(r.ctx, time.Minute)
+	} else {
+		r.startFormer(former...)
 	}
-	startAll(former...)
-	sleep(r.ctx, time.Duration(1-r.seed%2)*time.Minute)
 	r.awaitStopped(former...)
 }
 
@@ -313,14 +316,15 @@ func (r *recoveries) undone() {
 		r.awaitRequest(c, "PUT /v1/kv/elsewhere", "")
 	}
 	sleep(r.ctx, 10*time.Second)
-	startAll(former...)
-	r.awaitStopped(former...)
+	r.startFormer(former...)
+	if r.awaitStopped(former...); r.ctx.Err() != nil {
+		return // the servers may still be running
+	}
 	crashAll(attempt)
 	former[0].prepareAsSurvivor()
 	r.continueOn(time.Second, former[0])
 	r.awaitAdopted(former[0])
-	sleep(r.ctx, time.Second) // the time of a recovery is rounded up, and must lie in the outage
-	attempt.start()
+	r.startFormer(attempt)
 	r.awaitStopped(attempt)
 }
 
