@@ -17,7 +17,7 @@ import (
 type Gate struct {
 	monitor  *Monitor      // set before searched is closed
 	searched chan struct{} // closed once the server has looked for a recovery after its start
-	decided  chan struct{} // is sent a value after a call of dismiss
+	decided  chan struct{} // is sent a value by wake
 
 	mu sync.Mutex
 	// until holds the time until which a recovered cluster may delay this server, by cluster ID.
@@ -95,6 +95,14 @@ func (g *Gate) dismiss(cluster string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.until[cluster] = time.Time{}
+}
+
+// wake makes a waiting leader check its suspects again. A suspect can cease to be one without a
+// call of dismiss, if the server has meanwhile learned that its cluster had no outage.
+func (g *Gate) wake() {
+	if g == nil {
+		return
+	}
 	select {
 	case g.decided <- struct{}{}:
 	default:
