@@ -58,6 +58,9 @@ type RestoreOptions struct {
 	// DiscardRegistrations also rolls back the instances of agents and shared nodes to those in the
 	// snapshot. By default, a restore keeps their current instances.
 	DiscardRegistrations bool
+	// ReviveTokens also restores the ACL tokens that the cluster has deleted since it saved the
+	// snapshot. By default, a restore omits them.
+	ReviveTokens bool
 }
 
 // RestoreReport is the response to a restore with ?report, and to a dry run.
@@ -78,9 +81,17 @@ type RestoreReport struct {
 	// back. RevivedTokens may list only some of those tokens. A leader of release 0.6 reports none.
 	RevivedTokenCount int
 	RevivedTokens     []UndoneToken `json:",omitempty"`
+	// OmittedTokenCount is the number of the snapshot's unexpired ACL tokens that the restore omits,
+	// because the cluster has deleted them. OmittedTokens may list only some of those tokens.
+	OmittedTokenCount int
+	OmittedTokens     []UndoneToken `json:",omitempty"`
+	// KeptTokenCount is the number of current management tokens that the restore keeps instead of
+	// reverting them, because it omits a management token. KeptTokens may list only some of them.
+	KeptTokenCount int
+	KeptTokens     []UndoneToken `json:",omitempty"`
 }
 
-// UndoneToken is an ACL token whose creation or deletion a restore undoes.
+// UndoneToken describes an ACL token in a [RestoreReport].
 type UndoneToken struct {
 	AccessorID, Description string
 	// Node and Service are the names in the token's first node identity and first service identity.
@@ -106,8 +117,9 @@ func (c *call) readRestore() (*upload, RestoreOptions, error) {
 	}
 	stores, storesErr := c.boolean("discard-stores")
 	registrations, registrationsErr := c.boolean("discard-registrations")
+	revive, reviveErr := c.boolean("revive-tokens")
 	_, err := c.boolean("report")
-	if err = cmp.Or(storesErr, registrationsErr, err); err != nil {
+	if err = cmp.Or(storesErr, registrationsErr, reviveErr, err); err != nil {
 		return nil, RestoreOptions{}, badRequest("%v. It must be empty, true or false", err)
 	}
 	in := &upload{
@@ -115,7 +127,7 @@ func (c *call) readRestore() (*upload, RestoreOptions, error) {
 		connection: http.NewResponseController(c.w),
 	}
 	in.renewDeadline()
-	return in, RestoreOptions{DiscardStores: stores, DiscardRegistrations: registrations}, nil
+	return in, RestoreOptions{DiscardStores: stores, DiscardRegistrations: registrations, ReviveTokens: revive}, nil
 }
 
 // dryRunRestore reports what a restore would do. A dry run has its own route instead of a

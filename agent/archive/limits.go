@@ -24,9 +24,8 @@ const (
 	restoreTries   = 3
 	// saveBufferBytes is the size of the pieces in which a snapshot file is sent.
 	saveBufferBytes = 64 << 10
-	// maxReportedTokens limits each of the two lists in a restore's report: the ACL tokens that the
-	// restore removes, and those that it brings back. maxDescriptionBytes limits the description of
-	// each token.
+	// maxReportedTokens limits each list of ACL tokens in a restore's report. maxDescriptionBytes
+	// limits the description of each token.
 	maxReportedTokens   = 100
 	maxDescriptionBytes = 256
 	// partBytes is the size of the log entries that carry a restored state.

@@ -36,7 +36,7 @@ func (a *Archiver) Restore(ctx context.Context, dc string, r io.Reader) error {
 }
 
 // RestoreWith is like [Archiver.Restore], but takes options. Its report says which registrations
-// the restore has kept, and which ACL tokens it has removed or brought back.
+// the restore has kept, and which ACL tokens it has removed, omitted or brought back.
 func (a *Archiver) RestoreWith(ctx context.Context, dc string, r io.Reader, o api.RestoreOptions) (api.RestoreReport, error) {
 	return a.submit(ctx, dc, r, request{RestoreOptions: o})
 }
@@ -248,16 +248,22 @@ func (a *Archiver) restore(ctx context.Context, file spooled, o request) (report
 	if err := a.admitStores(view, o.DiscardStores); err != nil {
 		return report, err
 	}
-	if report, err = a.plan(view, size, o.RestoreOptions); err != nil || o.dryRun {
+	deleted := a.Replica.Machine.DeletedTokens()
+	view = a.planTokens(view, deleted, o.ReviveTokens, &report)
+	if err := a.plan(view, size, o.RestoreOptions, &report); err != nil || o.dryRun {
 		return report, err
 	}
-	own, theirs := a.Replica.Machine.View().Cluster(), view.Cluster()
+	own, theirs, isOwn := a.Replica.Machine.View().Cluster(), view.Cluster(), a.Replica.Machine.View().Owns(view)
 	if err := a.replace(ctx, meta, view, report.RegistrationsKept); err != nil {
 		return report, err
 	}
+	if isOwn && !o.ReviveTokens {
+		a.repeatDeletions(ctx, deleted, &report)
+	}
 	a.Logger.Info(PhraseRestored, "index", meta.Index, "taken", meta.At, "from_datacenter", meta.Datacenter, "from_cluster", hex.EncodeToString(theirs[:]),
-		"kept_instances", report.Kept, "undone_tokens", report.UndoneTokenCount, "revived_tokens", report.RevivedTokenCount, "detail", "restored a snapshot")
-	if own != theirs && hex.EncodeToString(theirs[:]) != a.Replica.Machine.View().Predecessor() {
+		"kept_instances", report.Kept, "undone_tokens", report.UndoneTokenCount, "revived_tokens", report.RevivedTokenCount,
+		"omitted_tokens", report.OmittedTokenCount, "kept_tokens", report.KeptTokenCount, "detail", "restored a snapshot")
+	if !isOwn {
 		a.Logger.Warn(PhraseForeign, "cluster", hex.EncodeToString(own[:]), "from_cluster", hex.EncodeToString(theirs[:]),
 			"from_datacenter", meta.Datacenter, "from_servers", serversOf(meta),
 			"detail", "the restored snapshot is from a different cluster", incident.DataReplaced.Attr())
@@ -302,12 +308,11 @@ func (a *Archiver) forwardRestore(ctx context.Context, id string, file spooled, 
 }
 
 // These suffixes encode the options of a restore RPC. They follow the upload ID, in this order.
-const storesSuffix, registrationsSuffix = " discard-stores", " discard-registrations"
+const storesSuffix, registrationsSuffix, tokensSuffix = " discard-stores", " discard-registrations", " revive-tokens"
 
 // requestRestore asks the leader to restore an upload. A leader of an earlier release treats an
-// option suffix as part of the upload ID, and reports an unknown upload. Such a leader always
-// discards the data that the option refers to, so requestRestore repeats the request without the
-// suffix.
+// option suffix as part of the upload ID, and reports an unknown upload. Such a leader always does
+// what the option asks for, so requestRestore repeats the request without the suffix.
 func requestRestore(ctx context.Context, call caller, name string, o request) error {
 	parts := []string{name}
 	if o.DiscardStores {
@@ -315,6 +320,9 @@ func requestRestore(ctx context.Context, call caller, name string, o request) er
 	}
 	if o.DiscardRegistrations {
 		parts = append(parts, registrationsSuffix)
+	}
+	if o.ReviveTokens {
+		parts = append(parts, tokensSuffix)
 	}
 	for ; ; parts = parts[:len(parts)-1] {
 		if err := call(ctx, o.method(), []byte(strings.Join(parts, ""))); len(parts) == 1 || mvcc.CodeOf(err) != mvcc.Unknown {
@@ -324,7 +332,8 @@ func requestRestore(ctx context.Context, call caller, name string, o request) er
 }
 
 func parseRestore(body string) (name string, o api.RestoreOptions) {
-	name, o.DiscardRegistrations = strings.CutSuffix(body, registrationsSuffix)
+	name, o.ReviveTokens = strings.CutSuffix(body, tokensSuffix)
+	name, o.DiscardRegistrations = strings.CutSuffix(name, registrationsSuffix)
 	name, o.DiscardStores = strings.CutSuffix(name, storesSuffix)
 	return name, o
 }

@@ -52,3 +52,17 @@ func (m *Machine) TokenDeleted(secret string) bool {
 	defer d.mu.Unlock()
 	return slices.Contains(d.hashes, d.hash(acl.Secret(secret)))
 }
+
+// DeletedTokens returns a function that reports whether this server had applied the deletion of a
+// token when DeletedTokens was called. Unlike [Machine.TokenDeleted], the function also returns true
+// for a token that a restore has revived since its deletion.
+func (m *Machine) DeletedTokens() func(acl.Secret) bool {
+	d := &m.deleted
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	hashes := make(map[uint64]bool, len(d.hashes))
+	for _, h := range d.hashes {
+		hashes[h] = true
+	}
+	return func(secret acl.Secret) bool { return hashes[d.hash(secret)] }
+}

@@ -68,11 +68,11 @@ scp cluster/service.tokens/ssh.token app-1:`)
 	app.await(t, "dig @127.0.0.1 -p 8600 ssh.service.consul | grep -c -e EDE -e 10.0.0.21", "1\n")
 	workstation.await(t, ". cluster/cli.env; muster doctor | grep -e ERROR -e '\\[cache]' -e '^Datacenter' | cut -d, -f1", "Datacenter dc1: errors: 0\n")
 
-	// Replace all tokens, and then restore a snapshot, which brings the old tokens back. After a
+	// Replace all tokens, and then revive the old tokens with the restore of a snapshot. After a
 	// reset of the ACL bootstrap, "setup acl" must delete them again.
 	run("cp -r cluster replaced\n" + manualSample(t, "maintenance.md", "Replacing all tokens"))
 	run("for file in $(cd replaced; find . -name '*.token'); do if " + read + "replaced/$file; then exit 1; fi; done")
-	run("muster snapshot restore backup.snap")
+	run("muster snapshot restore -revive-tokens backup.snap")
 	workstation.refuses(t, "muster setup acl cluster", "docs/operations/recovery.md#the-management-token")
 	workstation.refuses(t, "muster setup acl cluster", "docs/operations/recovery.md#creating-a-staging-cluster")
 	run(`index=$(muster acl bootstrap 2>&1 | grep -oP 'reset index: \K\d+' || true)
@@ -82,8 +82,8 @@ muster setup acl cluster`)
 
 	// If the cluster directory holds the revoked management token's secret again, "setup acl" only
 	// warns. Rotating that token must delete it, together with the other revoked tokens.
-	run("muster snapshot restore backup.snap; cp leaked/root.token cluster")
-	run("muster setup acl cluster 2>&1 | grep 'root.token was revoked earlier' >&2; muster snapshot restore backup.snap")
+	run("muster snapshot restore -revive-tokens backup.snap; cp leaked/root.token cluster")
+	run("muster setup acl cluster 2>&1 | grep 'root.token was revoked earlier' >&2; muster snapshot restore -revive-tokens backup.snap")
 	run("muster setup rotate-token cluster root")
 	for _, name := range []string{"root", "dns"} {
 		workstation.refuses(t, read+"leaked/"+name+".token", "403")

@@ -16,6 +16,11 @@ type restoreReport struct {
 	UndoneTokens            []undoneToken
 	RevivedTokenCount       int
 	RevivedTokens           []undoneToken
+	// OmittedTokenCount is nil if the agent runs release 0.16 or earlier.
+	OmittedTokenCount *int
+	OmittedTokens     []undoneToken
+	KeptTokenCount    int
+	KeptTokens        []undoneToken
 }
 
 type undoneToken struct{ AccessorID, Description, Node, Service string }
@@ -24,7 +29,7 @@ type undoneToken struct{ AccessorID, Description, Node, Service string }
 // and decodes the report in the response. The Consul API client can do neither.
 type restoreTransport struct {
 	http.RoundTripper
-	discardStores, discardRegistrations bool
+	discardStores, discardRegistrations, reviveTokens bool
 	// report is the decoded response. It stays nil if the agent runs an earlier release that sends
 	// no report.
 	report *restoreReport
@@ -55,12 +60,18 @@ func (t *restoreTransport) addOptions(query url.Values) {
 	if t.discardRegistrations {
 		query.Set("discard-registrations", "true")
 	}
+	if t.reviveTokens {
+		query.Set("revive-tokens", "true")
+	}
 }
 
-// printReport prints which instances the restore kept, which ACL tokens it removed, and which
-// deleted tokens it brought back.
+// printReport prints which instances the restore kept, and what it did to the ACL tokens that
+// have changed since the snapshot.
 func (t *restoreTransport) printReport(w io.Writer) {
 	r := t.report
+	if t.reviveTokens && (r == nil || (r.OmittedTokenCount == nil && r.RevivedTokenCount == 0)) {
+		fmt.Fprintln(w, "Warning: the agent runs an earlier release and ignores -revive-tokens; if the servers are upgraded, restore at one of them.")
+	}
 	switch {
 	case r == nil && t.discardRegistrations:
 		fmt.Fprintln(w, "Warning: the agent runs an earlier release and ignores -discard-registrations; if the servers are upgraded, restore at one of them.")
@@ -93,6 +104,14 @@ func (t *restoreTransport) printReport(w io.Writer) {
 	list("ACL tokens revived", r.RevivedTokenCount, r.RevivedTokens)
 	if r.RevivedTokenCount > 0 {
 		fmt.Fprintln(w, `A revived token is valid again. After the restore, remove those that were revoked with "muster acl token delete".`)
+	}
+	if r.OmittedTokenCount != nil && *r.OmittedTokenCount > 0 {
+		list("Deleted ACL tokens not restored", *r.OmittedTokenCount, r.OmittedTokens)
+		fmt.Fprintln(w, "These tokens were deleted after the snapshot. To make them valid again, restore with -revive-tokens.")
+	}
+	list("Current management tokens kept", r.KeptTokenCount, r.KeptTokens)
+	if r.KeptTokenCount > 0 {
+		fmt.Fprintln(w, "These tokens stay valid, because a management token of the snapshot is not restored. Delete any that you do not trust.")
 	}
 }
 

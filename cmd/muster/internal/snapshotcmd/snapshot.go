@@ -172,12 +172,15 @@ node (see docs/guides/shared-nodes.md), stay registered. Current drains and the 
 configuration are unchanged too. To be able to roll back, save a snapshot first. Use - to
 read from standard input. To get only some keys back, use "muster kv export -snapshot".
 
-ACL tokens are replaced too. Tokens that were created after the snapshot stop working
-("undone"), and tokens that were deleted after it become valid again ("revived"). Before
-it restores, the command warns if the cluster has tokens that are newer than the
+ACL tokens that were created after the snapshot stop working ("undone"). Tokens that this
+cluster has deleted since the snapshot stay deleted, unless you pass -revive-tokens. If a
+management token stays deleted, the current management tokens are kept. A snapshot of
+another cluster replaces all tokens.
+
+Before it restores, the command warns if the cluster has tokens that are newer than the
 snapshot, or if the snapshot comes from another cluster. A summary on standard error
-names the undone and the revived tokens. -dry-run prints that summary to standard output,
-and changes nothing.
+names the affected tokens. -dry-run prints that summary to standard output, and changes
+nothing.
 
 The servers verify the whole file first and reject corrupt files and Consul snapshots.
 To move data from Consul, use "muster migrate consul".
@@ -186,7 +189,7 @@ A restore also replaces the etcd and ZooKeeper stores and ends all ZooKeeper ses
 Files that "etcdctl snapshot save" fetched from Muster are accepted.`,
 		Examples: []cli.Example{
 			{Description: "Inspect a snapshot, back up the current state, and restore", Line: "muster snapshot inspect old.snap && muster snapshot save now.snap && muster snapshot restore old.snap"},
-			{Description: "Show which tokens a restore would undo and revive", Line: "muster snapshot restore -dry-run old.snap"},
+			{Description: "Show which tokens a restore would undo or omit", Line: "muster snapshot restore -dry-run old.snap"},
 			{Description: "Restore from an encrypted file", Line: "gpg --decrypt backup.snap.gpg | muster snapshot restore -"},
 		},
 		New: func() cli.Runner { return &restoreRunner{} },
@@ -203,6 +206,7 @@ func (r *restoreRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.dryRun, "dry-run", false, "Have the leader verify the snapshot and report what a restore would do, without changing anything.")
 	flags.BoolVar(&r.transport.discardRegistrations, "discard-registrations", false, "Also reset the service instances of agents and shared nodes to those in the snapshot. This removes running instances that the snapshot does not contain.")
 	flags.BoolVar(&r.transport.discardStores, "discard-stores", false, "Restore even if that erases all etcd or ZooKeeper data because the snapshot has none.")
+	flags.BoolVar(&r.transport.reviveTokens, "revive-tokens", false, "Also restore the ACL tokens that were deleted after the snapshot. Their secrets become valid again, even if they have leaked.")
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 }

@@ -27,7 +27,8 @@ func tokenWarning(ctx context.Context, client *api.Client, meta state.ArchiveMet
 		return "the restore replaces all ACL tokens with those of another cluster. Your token, and the agent, DNS and service tokens, " +
 			"will stop working unless that cluster had the same secrets. You will need its management token."
 	case self.CreateIndex > meta.Index:
-		return "your ACL token is newer than the snapshot, so the restore deletes it. You will need a management token from that time."
+		return "your ACL token is newer than the snapshot. Unless the summary lists it as kept, the restore deletes it, " +
+			"and you will need a management token from that time."
 	}
 	tokens, _, _ := client.ACL().TokenList(q)
 	var newer []*api.ACLTokenListEntry
@@ -39,6 +40,7 @@ func tokenWarning(ctx context.Context, client *api.Client, meta state.ArchiveMet
 	if len(newer) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the restore deletes the ACL tokens that are newer than the snapshot: %d of %d, including %s (%q).",
+	return fmt.Sprintf("the restore deletes the ACL tokens that are newer than the snapshot: %d of %d, including %s (%q). "+
+		"The summary lists any management tokens that are kept.",
 		len(newer), len(tokens), newer[0].AccessorID, newer[0].Description)
 }

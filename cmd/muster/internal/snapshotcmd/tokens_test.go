@@ -14,6 +14,10 @@ func TestRestoreReport(t *testing.T) {
 			"ACL tokens undone: 3\n  2bd2 \"\" (agent of node n1)\n  not listed: 2\nAn instance whose token"},
 		{"false", "", `{"RegistrationsKept":true,"RevivedTokenCount":1,"RevivedTokens":[{"AccessorID":"7a01","Service":"web"}]}`,
 			"ACL tokens revived: 1\n  7a01 \"\" (service web)\nA revived token"},
+		{"false", "", `{"RegistrationsKept":true,"OmittedTokenCount":1,"OmittedTokens":[{"AccessorID":"7a01","Description":"CI"}]}`,
+			"Deleted ACL tokens not restored: 1\n  7a01 \"CI\"\nThese tokens were deleted after the snapshot. To make them valid again, restore with -revive-tokens."},
+		{"false", "", `{"RegistrationsKept":true,"OmittedTokenCount":0,"KeptTokenCount":1,"KeptTokens":[{"AccessorID":"9c44"}]}`,
+			"Current management tokens kept: 1\n  9c44 \"\"\n"},
 		{"false", "", `{}`, "the current registrations were discarded"},
 		{"true", "discard-registrations=true&", `{}`, ""},
 		{"true", "discard-registrations=true&", ``, "ignores -discard-registrations"},
@@ -21,6 +25,17 @@ func TestRestoreReport(t *testing.T) {
 		stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot?" + test.query + "report=true": {Body: test.report}})
 		runLine("", "snapshot", "restore", "-discard-registrations="+test.discard, "-http-addr="+stub.Address(), newFile(t, "x.snap", archiveOf(t, "a"))).
 			Check(t, clitest.Want{Out: "Restored snapshot\n", Err: test.want})
+	}
+}
+
+func TestReviveTokens(t *testing.T) {
+	for report, want := range map[string]string{
+		`{"RegistrationsKept":true,"OmittedTokenCount":0}`: "",
+		`{"RegistrationsKept":true}`:                       "ignores -revive-tokens",
+	} {
+		stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot?report=true&revive-tokens=true": {Body: report}})
+		runLine("", "snapshot", "restore", "-revive-tokens", "-http-addr="+stub.Address(), newFile(t, "x.snap", archiveOf(t, "a"))).
+			Check(t, clitest.Want{Out: "Restored snapshot\n", Err: want})
 	}
 }
 

@@ -1,0 +1,54 @@
+package acl
+
+// MissingFrom returns the unexpired tokens of t whose secrets are not valid in other, ordered by
+// accessor. now is the current time in Unix nanoseconds. The result never includes the anonymous
+// token.
+func (t *Table) MissingFrom(other *Table, now int64) (missing []*Token) {
+	for _, token := range t.tokens.Prefix("", nil) {
+		if token.Accessor == AnonymousAccessor || token.Expired(now) {
+			continue
+		}
+		if same := other.bySecret(token.Secret); same == nil || same.Expired(now) {
+			missing = append(missing, token)
+		}
+	}
+	return missing
+}
+
+// Manages reports whether a token has acl:write in a datacenter, according to the policies and
+// roles of t. Such a token is a management token, because it can give itself any other permission.
+func (t *Table) Manages(token *Token, datacenter string) bool {
+	a, err := t.asker(token, Scope{Datacenter: datacenter})
+	return err == nil && a.Decide(ACL, "", Write).Allowed
+}
+
+// ManagersFor returns the tokens that must be added to snapshot so that the secret of each
+// unexpired management token of t is also a management token there; see [Table.Manages]. If a token
+// owes that permission to a policy or role that differs in snapshot, the result has a copy of the
+// token with a link to the global-management policy.
+func (t *Table) ManagersFor(snapshot *Table, datacenter string, now int64) (needed []*Token) {
+	for _, token := range t.tokens.Prefix("", nil) {
+		if token.Accessor == AnonymousAccessor || token.Expired(now) || !t.Manages(token, datacenter) {
+			continue
+		}
+		if old := snapshot.bySecret(token.Secret); old != nil && !old.Expired(now) && snapshot.Manages(old, datacenter) {
+			continue
+		}
+		if !snapshot.Manages(token, datacenter) {
+			// Drop the other links, because one of them could deny acl:write in snapshot.
+			linked := *token
+			linked.Grants.Policies, linked.Roles = []Link{{ID: GlobalManagement}}, nil
+			token = &linked
+		}
+		needed = append(needed, token)
+	}
+	return needed
+}
+
+// Put stores a token as it is. It replaces any token with the same accessor or the same secret.
+func (x *Txn) Put(t *Token) {
+	if old, ok := x.secrets.Get(secretKey(t.Secret)); ok {
+		x.putToken(old.Accessor, nil)
+	}
+	x.putToken(t.Accessor, t)
+}
