@@ -43,9 +43,9 @@ func save(t *testing.T, a *agenttest.Agent) string {
 	return integration.AwaitResponse(t, a, "GET /v1/snapshot", http.StatusOK, "")
 }
 
-// A snapshot from a partly upgraded cluster gets long indexes (16 digits) if it is restored into
-// that cluster. It must also get long ones when it is restored into new servers, or their numbers
-// would be lower.
+// A restore in a partly upgraded cluster gives long indexes (16 digits). A snapshot from such a
+// cluster must therefore get long ones when it is restored into new servers, or their numbers could
+// be lower.
 func TestNumbersAfterARestore(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 0)
@@ -75,6 +75,18 @@ func TestNumbersAfterARestore(t *testing.T) {
 			recovered := agenttest.Start(t, agenttest.Name(fmt.Sprint("recovered-", digits)), agenttest.OnDisk(dir))
 			expectDigits(t, recovered, "after a recovery from the snapshot", digits)
 		}
+	})
+}
+
+// A cluster that restores its own snapshot from before an upgrade has never given out long indexes.
+func TestOwnSnapshotFromBeforeAnUpgradeHasShortNumbers(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 3, 0)
+		advertise(t, c.Followers()[0], state.BaseVersion)
+		mixed := save(t, c.Leader())
+		advertise(t, c.Followers()[0], state.ProtocolVersion)
+		c.Leader().Put(t, "/v1/snapshot", mixed)
+		expectDigits(t, c.Leader(), "after the restore", 13)
 	})
 }
 

@@ -137,8 +137,9 @@ type Restore struct {
 	// Lua writes numbers with only 14 digits, so its clients cannot repeat a longer one.
 	//
 	// Short numbers are lower than long ones. The proposer must therefore set this field only if
-	// the restored data was last written by servers that all support [ShortNumbersVersion]. An
-	// older release may already have restored the same data, and given long numbers to clients.
+	// the restored data was last written by servers that all support [ShortNumbersVersion], or is
+	// the running cluster's own snapshot. Otherwise an older release may already have restored the
+	// same data, and given long numbers to clients.
 	ShortNumbers bool `codec:"ShortNumbers,omitempty"`
 	// NamedPorts must be set if the snapshot has instances with named ports. A server that was rolled
 	// back then stops at this entry, instead of failing to load the snapshot and diverging.
