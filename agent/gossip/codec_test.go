@@ -34,15 +34,15 @@ func TestTagsAreSmall(t *testing.T) {
 	}
 }
 
-func TestVersionTagIsLeftOutWithoutSpace(t *testing.T) {
-	for size, want := range map[int]string{100: "0.4.0", maxMeta - 20: ""} {
-		tags := map[string]string{"x": strings.Repeat("y", size), "muster_version": "0.4.0"}
+func TestOptionalTagIsLeftOutWithoutSpace(t *testing.T) {
+	for size, want := range map[int]string{100: "1", maxMeta - 20: ""} {
+		tags := map[string]string{"x": strings.Repeat("y", size), UnsyncedTag: "1"}
 		b, err := meta{tags: tags}.encode()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, _ := decodeMeta(b); got.tags["muster_version"] != want || got.tags["x"] != tags["x"] || len(tags) != 2 {
-			t.Errorf("next to %d bytes, the version is %q, want %q", size, got.tags["muster_version"], want)
+		if got, _ := decodeMeta(b); got.tags[UnsyncedTag] != want || got.tags["x"] != tags["x"] || len(tags) != 2 {
+			t.Errorf("next to %d bytes, the optional tag is %q, want %q", size, got.tags[UnsyncedTag], want)
 		}
 	}
 }

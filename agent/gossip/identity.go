@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/agent/version"
 )
 
 // ClusterTag is the gossip tag that holds a member's cluster ID, once the member knows it. The pool
@@ -87,7 +89,7 @@ func (i *identity) buildMeta(tags map[string]string) (*ownMeta, error) {
 
 // withRequiredTags returns a copy of tags, completed with the tags that every member must have.
 func (i *identity) withRequiredTags(tags map[string]string) map[string]string {
-	out := map[string]string{"role": RoleClient, "vsn": "2", "vsn_min": "2", "vsn_max": "3"}
+	out := map[string]string{"role": RoleClient, "vsn": "2", "vsn_min": "2", "vsn_max": "3", version.Tag: version.Muster}
 	maps.Copy(out, tags)
 	out["dc"], out["id"] = i.datacenter, i.id
 	if i.provesKey {
@@ -142,7 +144,7 @@ func (i *identity) checkMember(m meta) error {
 }
 
 // checkTags returns an error if a member's tags lack a required key, name another datacenter, or
-// announce an incompatible protocol version. A WAN pool accepts any datacenter.
+// announce an incompatible release or protocol version. A WAN pool accepts any datacenter.
 func (i *identity) checkTags(tags map[string]string) error {
 	for _, key := range []string{"role", "dc", "id", "vsn"} {
 		if tags[key] == "" {
@@ -152,7 +154,18 @@ func (i *identity) checkTags(tags map[string]string) error {
 	if dc := tags["dc"]; dc != i.datacenter && !i.wan {
 		return incident.OtherDatacenter.Mark(fmt.Errorf("it is in datacenter %q, but this pool is in %q", dc, i.datacenter))
 	}
-	return checkVersions(tags, i.versions)
+	return cmp.Or(checkRelease(tags[version.Tag]), checkVersions(tags, i.versions))
+}
+
+// checkRelease returns an error if a member's release is too old to run beside this one. Such a
+// server could apply the log differently, and such a client agent could misread responses.
+func checkRelease(release string) error {
+	if version.Compare(release, version.Previous) >= 0 {
+		return nil
+	}
+	return incident.OldRelease.Mark(fmt.Errorf("it runs Muster %.32s, but this agent runs only beside %s or later. "+
+		"Either upgrade all agents to %[2]s first, one at a time, or stop all agents, upgrade them to this release, and start them",
+		cmp.Or(release, "0.3 or earlier"), version.Previous))
 }
 
 // versions holds the protocol version that a member uses, and the range of versions that it

@@ -51,6 +51,7 @@ const (
 	OtherDatacenter Kind = "other-datacenter"
 	OtherCluster    Kind = "other-cluster"
 	OtherHistory    Kind = "other-history"
+	OldRelease      Kind = "old-release"
 	OtherPool       Kind = "other-pool"
 	OutsideCIDRs    Kind = "outside-cidrs"
 	Unresolved      Kind = "unresolved"

@@ -7,13 +7,22 @@ import (
 	"runtime/debug"
 	"strings"
 	"time"
+
+	"golang.org/x/mod/semver"
 )
 
 // Muster is Muster's own version. It follows semantic versioning.
 const Muster = "0.16.0"
 
-// Tag is the gossip tag in which every agent publishes [Muster]. Releases before 0.4 do not set it.
+// Previous is the oldest release that can run in one cluster with this one.
+const Previous = "0.16.0"
+
+// Tag is the gossip tag in which every agent publishes [Muster].
 const Tag = "muster_version"
+
+// Compare compares two of Muster's versions, like [cmp.Compare]. An invalid version is less than
+// all valid ones.
+func Compare(a, b string) int { return semver.Compare("v"+a, "v"+b) }
 
 // ConsumersTag is the gossip tag with which an agent announces that it records which clients
 // consume each service.
