@@ -33,7 +33,7 @@ func TestNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
 
 func testNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
 	const later = state.ProtocolVersion + 1
-	needs := state.CommandNeeds()
+	needs := state.Needs{}
 	needs[kindOf(t, &kv.DeleteTree{})] = state.Need{Version: later}
 	needs[kindOf(t, &kv.Set{})] = state.Need{Version: 1, Fields: func(cmd any) int {
 		if cmd.(*kv.Set).Flags != 0 {

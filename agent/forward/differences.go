@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/subscription"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -21,7 +22,7 @@ var errNoDifferences = errors.New("the server sent no usable differences")
 // previous response also came as differences. had is the cached response, or nil.
 func (s *Store) wantsDifferences(r rpc.QueryRequest, q any, had *response) bool {
 	_, service := q.(*health.ServiceQuery)
-	return (service || subscription.IsList(q)) && s.subscriber != nil && len(r.Query) <= maxSharedQuery &&
+	return (service || state.HasListDiffs(q)) && s.subscriber != nil && len(r.Query) <= maxSharedQuery &&
 		(r.Options.Index > 0 || (had != nil && had.base != nil))
 }
 
@@ -34,7 +35,7 @@ func (s *Store) fetchDifferences(ctx context.Context, r rpc.QueryRequest, q any,
 		base, have = had.base, had.base.Sum
 	}
 	call, request := method.Differences, r
-	if subscription.IsList(q) {
+	if state.HasListDiffs(q) {
 		call = method.ListDifferences
 	}
 	request.Query = call.Request(have[:], r.Query)

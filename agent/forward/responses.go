@@ -29,7 +29,7 @@ type responseKey struct{ query, token [sha256.Size]byte }
 
 // cacheOf returns the cache for the responses to q.
 func (s *Store) cacheOf(q any) *cache.Cache[responseKey, *response] {
-	if subscription.IsList(q) {
+	if state.HasListDiffs(q) {
 		return s.lists
 	}
 	return s.responses

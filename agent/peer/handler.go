@@ -120,7 +120,7 @@ func (h *Handler) differences(ctx context.Context, r *rpc.QueryRequest, body []b
 	var have subscription.Sum
 	query := body[copy(have[:], body):]
 	return h.read(ctx, r, query, func(query []byte, q any, meta mvcc.Meta, value any) (rpc.Reply, error) {
-		if _, ok := q.(*health.ServiceQuery); !ok && !subscription.IsList(q) {
+		if _, ok := q.(*health.ServiceQuery); !ok && !state.HasListDiffs(q) {
 			return rpc.Reply{}, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the result of %T cannot be sent as differences", q)}
 		}
 		return h.Store.Differences(query, r.Token, value, meta, have)

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/rights"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/agent/state/statetest"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
@@ -76,7 +77,7 @@ func TestAnonymousCommandsAreNotLogged(t *testing.T) {
 			}
 			return index
 		}
-		for _, cmd := range slices.AppendSeq(state.Commands(), maps.Keys(succeeds)) {
+		for _, cmd := range slices.AppendSeq(statetest.Commands(), maps.Keys(succeeds)) {
 			entry, err := state.Encode(cmd, 1, mvcc.Origin{})
 			if err != nil {
 				t.Fatal(err)

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"crypto/subtle"
 	"math"
 	"sync"
 	"time"
@@ -13,8 +12,6 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
-	"github.com/muster-sd/muster/kv/session"
-	"github.com/muster-sd/muster/kv/znode"
 )
 
 // limits holds a server's rate limits for the reads and writes of clients and other agents.
@@ -69,36 +66,13 @@ func (s *Store) admitQuery(ctx context.Context, o mvcc.ReadOptions, q any) error
 	return s.admit(callers.Query(ctx, o, q), false)
 }
 
-// admitCommand checks the datacenter and the rate limit of a client's command. Renewals are exempt
-// from the limit, because they do not enter the log. The commands that resume or close a ZooKeeper
-// session are exempt too, because without them a client would lose its session or leave its locks
-// behind.
+// admitCommand checks the datacenter and the rate limit of a client's command.
 func (s *Store) admitCommand(o mvcc.WriteOptions, origin mvcc.Origin, cmd any) error {
 	err := mvcc.CheckDatacenter(o.Datacenter, s.Datacenter)
-	if err != nil || !s.limits.write.Limited() || !state.RateLimited(cmd) || s.concernsSession(cmd) {
+	if err != nil || !s.limits.write.Limited() || !state.RateLimited(s.Machine.View(), cmd) {
 		return err
 	}
 	return s.admit(callers.Command(o.Token, origin, cmd), true)
-}
-
-// concernsSession reports whether cmd renews an existing session, or resumes or closes an existing
-// ZooKeeper session with the correct password.
-func (s *Store) concernsSession(cmd any) bool {
-	view := s.Machine.View()
-	owns := func(id int64, passwordHash []byte) bool {
-		found := view.Znodes.Session(id)
-		return found != nil && subtle.ConstantTimeCompare(found.PasswordHash, passwordHash) == 1
-	}
-	switch c := cmd.(type) {
-	case *session.Renew:
-		found, _ := view.Sessions.Session(&session.Query{ID: c.ID}, nil)
-		return found != nil
-	case *znode.Connect:
-		return owns(c.ID, c.PasswordHash)
-	case *znode.Close:
-		return owns(c.Session.ID, c.PasswordHash)
-	}
-	return false
 }
 
 // callerOf identifies the caller of a request, so that the rate limit can be shared fairly among

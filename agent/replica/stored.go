@@ -162,13 +162,10 @@ func (s *Store) answerStored(o mvcc.ReadOptions, q any) (any, mvcc.Meta) {
 // and for the read of a token's own permissions, which a client agent needs in order to serve
 // discovery.
 func servedFromDisk(q any) bool {
-	switch q := q.(type) {
-	case *health.ServiceQuery, *catalog.Instances, *catalog.Services, *catalog.NodeQuery, *catalog.AddressQuery, *prepared.Execute:
-		return true
-	case *acl.GrantsQuery:
-		return q.Accessor == ""
+	if grants, ok := q.(*acl.GrantsQuery); ok {
+		return grants.Accessor == ""
 	}
-	return false
+	return state.IsDiscovery(q)
 }
 
 // findsAny reports whether value, the result of a query that [servedFromDisk] accepts, is not

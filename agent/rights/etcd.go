@@ -5,65 +5,49 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/etcd"
 )
 
-// etcdRules authorizes one request to the etcd store. A range is allowed or denied as a
+// etcdRequest authorizes one request to the etcd store. A range is allowed or denied as a
 // whole, because filtering would corrupt counts and comparisons.
-type etcdRules struct {
+type etcdRequest struct {
 	*caller
 	table   *etcd.Table
 	checked map[int64]bool // leases that have already passed the check
 }
 
-func (a *caller) checkEtcd(t *etcd.Table, request any) error {
-	return (&etcdRules{caller: a, table: t}).request(request)
-}
+func (a *caller) etcd(v *state.View) *etcdRequest { return &etcdRequest{caller: a, table: v.Etcd} }
 
-func (a *etcdRules) request(request any) error {
-	switch r := request.(type) {
-	case *etcd.Read:
-		return a.op(r.Op)
-	case *etcd.KeyQuery:
-		return a.Check(acl.EtcdKey, r.Key, acl.Read)
-	case *etcd.KeysQuery:
-		return a.CheckBelow(acl.EtcdKey, r.Prefix, acl.Read)
-	case *etcd.HashQuery:
-		return a.CheckBelow(acl.EtcdKey, "", acl.Read)
-	case *etcd.Write:
-		if !r.Op.Writes() {
-			return a.CheckBelow(acl.EtcdKey, "", acl.Write) // a reader must not be able to add log entries
-		}
-		return a.op(r.Op)
-	case *etcd.Batch:
-		for _, o := range r.Ops {
-			if err := a.request(&etcd.Write{Op: o}); err != nil {
-				return err
-			}
-		}
-		return a.anyKey(acl.Write)
-	case *etcd.Grant:
-		if status, _ := a.table.Status(nil); status.Leases >= maxReaderLeases {
-			return a.anyKey(acl.Write)
-		}
-		return a.anyKey(acl.Read) // clients that only observe an election create a lease too
-	case *etcd.Revoke:
-		return cmp.Or(a.anyKey(acl.Write), a.lease(r.ID, acl.Write))
-	case *etcd.KeepAlive:
-		return a.lease(r.ID, acl.Write)
-	case *etcd.TimeToLive:
-		if r.Keys {
-			return a.lease(r.ID, acl.Read)
-		}
-		return a.anyKey(acl.Read)
-	case *etcd.Compact, *etcd.SetAlarm:
-		return a.CheckBelow(acl.EtcdKey, "", acl.Write)
+func (a *etcdRequest) write(o etcd.Op) error {
+	if !o.Writes() {
+		return a.CheckBelow(acl.EtcdKey, "", acl.Write) // a reader must not be able to add log entries
 	}
-	return noRule(request)
+	return a.op(o)
 }
 
-func (a *etcdRules) op(o etcd.Op) error {
+func (a *etcdRequest) batch(ops []etcd.Op) error {
+	for _, o := range ops {
+		if err := a.write(o); err != nil {
+			return err
+		}
+	}
+	return a.anyKey(acl.Write)
+}
+
+func (a *etcdRequest) grant() error {
+	if status, _ := a.table.Status(nil); status.Leases >= maxReaderLeases {
+		return a.anyKey(acl.Write)
+	}
+	return a.anyKey(acl.Read) // clients that only observe an election create a lease too
+}
+
+func (a *etcdRequest) revoke(id int64) error {
+	return cmp.Or(a.anyKey(acl.Write), a.lease(id, acl.Write))
+}
+
+func (a *etcdRequest) op(o etcd.Op) error {
 	switch {
 	case o.Range != nil:
 		return a.span(o.Range.Span, acl.Read)
@@ -89,7 +73,7 @@ func (a *etcdRules) op(o etcd.Op) error {
 	return nil
 }
 
-func (a *etcdRules) span(s etcd.Span, want acl.Access) error {
+func (a *etcdRequest) span(s etcd.Span, want acl.Access) error {
 	switch {
 	case s.End == etcd.Unbounded:
 		return a.CheckRange(acl.EtcdKey, s.Key, "", want)
@@ -100,7 +84,7 @@ func (a *etcdRules) span(s etcd.Span, want acl.Access) error {
 }
 
 // anyKey returns an error unless the caller has the access want to at least one key.
-func (a *etcdRules) anyKey(want acl.Access) error {
+func (a *etcdRequest) anyKey(want acl.Access) error {
 	if a.AllowsAnyBelow(acl.EtcdKey, "", want) {
 		return nil
 	}
@@ -109,7 +93,7 @@ func (a *etcdRules) anyKey(want acl.Access) error {
 
 // lease returns an error unless the caller has the access want to every key that is attached to a
 // lease. Even for a lease without keys, the caller needs read access to at least one key.
-func (a *etcdRules) lease(id int64, want acl.Access) error {
+func (a *etcdRequest) lease(id int64, want acl.Access) error {
 	if a.checked[id] || a.DecideBelow(acl.EtcdKey, "", want).Allowed {
 		return nil
 	}

@@ -1,8 +1,8 @@
 // Package rights enforces ACLs on the replicated state, using the tokens, policies and roles
 // in that state.
 //
-// The rule of a query is one case in read.go, and that of a command one case in write.go. An
-// operation without a rule is rejected, and fails TestEveryOperationHasARule.
+// Each query and command has one rule in rules.go. An operation without a rule is rejected, and
+// fails TestEveryOperationHasARule.
 package rights
 
 import (
@@ -39,6 +39,9 @@ type Config struct {
 // Rights authorizes queries and commands. It is safe for concurrent use.
 type Rights struct {
 	Config
+	// rules is [allRules]. The rule for change streams looks up other rules here, because naming
+	// that variable would be an initialization cycle.
+	rules ruleTable
 
 	mu      sync.Mutex
 	callers *cache.Cache[[sha256.Size]byte, *caller]
@@ -47,7 +50,7 @@ type Rights struct {
 
 // New returns a Rights with an empty cache.
 func New(c Config) *Rights {
-	return &Rights{Config: c, callers: cache.New[[sha256.Size]byte, *caller](maxCallers, maxCallerBytes).Join(c.Caches), waiting: map[*caller]bool{}}
+	return &Rights{Config: c, rules: allRules, callers: cache.New[[sha256.Size]byte, *caller](maxCallers, maxCallerBytes).Join(c.Caches), waiting: map[*caller]bool{}}
 }
 
 // caller is a valid token with its compiled permissions.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/agent/state/statetest"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
@@ -19,7 +19,10 @@ import (
 
 func TestEveryOperationHasARule(t *testing.T) {
 	s := newServer(t)
-	for _, q := range state.Queries() {
+	if rules, declared := len(allRules.queries)+len(allRules.commands), len(statetest.Queries())+len(statetest.Commands()); rules != declared {
+		t.Errorf("there are %d rules for %d declared queries and commands", rules, declared)
+	}
+	for _, q := range statetest.Queries() {
 		if _, _, err := s.Authorize(s.View(), "root", q); err != nil {
 			t.Errorf("%T with a management token: %v", q, err)
 		}
@@ -27,7 +30,7 @@ func TestEveryOperationHasARule(t *testing.T) {
 			t.Errorf("%T with an unknown token: %v", q, err)
 		}
 	}
-	for _, cmd := range state.Commands() {
+	for _, cmd := range statetest.Commands() {
 		if r := s.Write(s.View(), "root", cmd); r != nil && r.Err != nil && r.Err.Code == mvcc.Internal {
 			t.Errorf("%T with a management token: %v", cmd, r.Err)
 		}

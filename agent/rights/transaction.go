@@ -84,14 +84,22 @@ func (a *caller) canReadOperation(v *state.View, o *health.TxnOp) bool {
 	return true
 }
 
-// operations authorizes a transaction that writes, and returns an error for each denied operation.
-// The result of such a transaction is not filtered, so a denied read is an error too.
-func (a *writer) operations(t *health.Transaction) []health.TxnError {
-	var errs []health.TxnError
+// deniedOperations has an error for each denied operation of a transaction. It is never empty.
+type deniedOperations []health.TxnError
+
+func (e deniedOperations) Error() string { return e[0].Text }
+
+// operations authorizes a transaction that writes, and returns [deniedOperations] or nil. The
+// result of such a transaction is not filtered, so a denied read is an error too.
+func (a *writer) operations(t *health.Transaction) error {
+	var errs deniedOperations
 	for i := range t.Ops {
 		if err := a.operation(&t.Ops[i]); err != nil {
 			errs = append(errs, health.TxnError{Op: i, Text: err.Error()})
 		}
+	}
+	if len(errs) == 0 {
+		return nil
 	}
 	return errs
 }

@@ -5,19 +5,13 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/health/shared"
-	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
-	"github.com/muster-sd/muster/kv/znode"
 )
 
 // Write authorizes a client's command against v. It returns nil if the command may enter the
@@ -27,36 +21,20 @@ import (
 // that does not exist. Those enter the log only if they would change the state. Otherwise any
 // client could fill the servers' disks with them.
 func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
-	switch cmd.(type) {
-	case *acl.Bootstrap, *acl.Login:
-		return nil // the caller has no token yet; the leader verifies both before it logs anything
-	case *acl.DescribeReplication, *acl.SyncReplication:
-		return nil // neither is logged; the status is public, and only servers request a sync
-	case *etcd.Abandon:
-		// Only servers send this command, and only for a lock key that the waiting client was
-		// allowed to create.
+	rule := r.rules.ofCommand(cmd)
+	if rule != nil && rule.public {
 		return nil
-	case *znode.Connect, *znode.Renew, *znode.Close:
-		return nil // a ZooKeeper session precedes authentication; only servers send these
-	case *shared.Join, *shared.Results, *shared.DropReceipt:
-		return nil // only servers send these, on their own behalf
 	}
 	found, err := r.caller(v, token)
 	if err != nil {
 		return refused(err)
 	}
-	a := &writer{caller: found, view: v}
-	if t, ok := cmd.(*health.Transaction); ok {
-		if errs := a.operations(t); len(errs) > 0 {
-			return &state.Result{Txn: &health.Outcome{Errors: errs}}
-		}
-	} else if err := a.command(cmd); err != nil {
-		return refused(err)
+	if rule == nil {
+		return refused(noRule(cmd))
 	}
-	if c, ok := cmd.(*bridge.Set); ok {
-		if err := r.checkBridgeToken(v, &c.Definition); err != nil {
-			return refused(err)
-		}
+	a := &writer{caller: found, rights: r, view: v}
+	if err := rule.write(a, cmd); err != nil {
+		return refused(err)
 	}
 	if a.granted {
 		return nil
@@ -81,6 +59,9 @@ func (r *Rights) Login(ctx context.Context, v *state.View, login *acl.Login) (*a
 }
 
 func refused(err error) *state.Result {
+	if denied, ok := errors.AsType[deniedOperations](err); ok {
+		return &state.Result{Txn: &health.Outcome{Errors: denied}}
+	}
 	if known, ok := errors.AsType[*mvcc.Error](err); ok {
 		return &state.Result{Err: known}
 	}
@@ -90,7 +71,8 @@ func refused(err error) *state.Result {
 // writer authorizes one command of a caller.
 type writer struct {
 	*caller
-	view *state.View
+	rights *Rights
+	view   *state.View
 	// granted is set once the command has passed a check for write access. Without it,
 	// [Rights.Write] lets the command enter the log only if a dry run shows that it changes the
 	// state.
@@ -117,109 +99,6 @@ func (a *writer) record(want acl.Access, err error) error {
 	return err
 }
 
-// command applies the ACL rule for each type of command other than a transaction. It returns an
-// error if the command is denied.
-func (a *writer) command(cmd any) error {
-	switch c := cmd.(type) {
-	case *kv.Set:
-		return a.Check(acl.Key, c.Key, acl.Write)
-	case *kv.CAS:
-		return a.Check(acl.Key, c.Key, acl.Write)
-	case *kv.Delete:
-		return a.Check(acl.Key, c.Key, acl.Write)
-	case *kv.DeleteCAS:
-		return a.Check(acl.Key, c.Key, acl.Write)
-	case *kv.DeleteTree:
-		return a.CheckBelow(acl.Key, c.Prefix, acl.Write)
-	case *kv.Write:
-		if c.Lock != "" {
-			if err := a.Check(acl.Key, c.Lock, acl.Read); err != nil {
-				return err
-			}
-		}
-		return a.operation(&health.TxnOp{KV: &c.Op})
-	case *catalog.SetCoordinates:
-		for _, c := range c.Coordinates {
-			if err := a.Check(acl.Node, c.Node, acl.Write); err != nil {
-				return err
-			}
-		}
-		return nil
-	case *session.Create:
-		return a.Check(acl.Session, c.Session.Node, acl.Write)
-	case *session.Destroy:
-		return a.checkSession(c.ID)
-	case *session.Renew:
-		a.granted = true // a renewal never enters the log
-		return a.checkSession(c.ID)
-	case *znode.Write:
-		return a.writeZnodes(c)
-	case *prepared.Create:
-		return a.storePrepared(&c.Query)
-	case *prepared.Update:
-		old, _ := a.view.Prepared.Lookup(&prepared.Lookup{ID: c.Query.ID}, nil)
-		if err := a.changePrepared(old); err != nil {
-			return err
-		}
-		return a.storePrepared(&c.Query)
-	case *prepared.Delete:
-		old, _ := a.view.Prepared.Lookup(&prepared.Lookup{ID: c.ID}, nil)
-		return a.changePrepared(old)
-	case *health.SetTrafficPolicy:
-		return a.Check(acl.Service, c.Policy.Service, acl.Write)
-	case *health.DeleteTrafficPolicy:
-		return a.Check(acl.Service, c.Service, acl.Write)
-	case *health.SetDrain:
-		return a.Check(drainPermission(c.Target))
-	case *health.DeleteDrain:
-		return a.Check(drainPermission(c.Target))
-	case *health.Register:
-		return a.register(c)
-	case *state.RecordSync:
-		return a.Check(acl.Node, c.Node, acl.Write)
-	case *catalog.Deregister:
-		return a.deregister(c)
-	case *shared.Register, *shared.Move, *shared.Deregister, *shared.Maintain, *shared.Report:
-		return a.writeShared(c)
-	case *etcd.Write, *etcd.Batch, *etcd.Grant, *etcd.Revoke, *etcd.Compact, *etcd.SetAlarm, *etcd.KeepAlive, *etcd.TimeToLive:
-		// Skip the dry run with which [Rights.Write] tests whether a command changes the state.
-		// Each of these commands either requires access to some key, or never enters the log.
-		a.granted = true
-		return a.checkEtcd(a.view.Etcd, c)
-	case *migration.Step, *migration.Import:
-		a.granted = true
-		return a.checkMigration(true)
-	case *migration.Heartbeat:
-		a.granted = true // a heartbeat never enters the log
-		return a.checkMigration(c.Record)
-	case *etcd.Import, *znode.Import:
-		a.granted = true
-		return a.checkImport()
-	case *state.SetAutopilot, *bridge.Set, *bridge.Delete, *znode.End:
-		return a.Check(acl.Operator, "", acl.Write)
-	case *acl.DeleteToken:
-		if err := a.Check(acl.ACL, "", acl.Write); err != nil || c.Accessor != a.Accessor {
-			return err
-		}
-		return &mvcc.Error{Code: mvcc.Invalid, Text: "Deletion of the request's authorization token is not permitted"}
-	case *acl.Logout:
-		if c.Accessor != a.Accessor {
-			return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: a token can only log itself out"}
-		}
-		return nil
-	case *acl.SetPolicy, *acl.DeletePolicy, *acl.SetRole, *acl.DeleteRole, *acl.SetToken,
-		*acl.SetAuthMethod, *acl.DeleteAuthMethod, *acl.SetBindingRule, *acl.DeleteBindingRule, *acl.ResetReplication:
-		return a.Check(acl.ACL, "", acl.Write)
-	case *state.Begin, *state.CheckHash, *state.CreateCA, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire,
-		*acl.Replicate, *etcd.Expire, *etcd.Trim, *bridge.Report, *bridge.SetClaims,
-		*znode.Expire, *znode.Reap, *kv.EndDelays,
-		*state.RestorePart, *state.AbortRestore, *state.Restore, *state.RaiseIndex, *state.ResetTime, *state.TimeDelays,
-		*state.RecordProtocol, *shared.Leave, *shared.Expire:
-		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: this command is reserved for the leader"}
-	}
-	return noRule(cmd)
-}
-
 // storePrepared authorizes storing the prepared query q. An unnamed query needs no permission, but
 // must refer to a session by its ID. The leader therefore validates such a query itself, and does
 // not rely on the sender to have done so.
@@ -230,9 +109,10 @@ func (a *writer) storePrepared(q *prepared.Query) error {
 	return a.Check(acl.Query, q.Name, acl.Write)
 }
 
-// changePrepared checks write access to the stored prepared query q, which may be nil. An unnamed
-// query needs no permission, because knowing its ID is enough.
-func (a *writer) changePrepared(q *prepared.Query) error {
+// changePrepared checks write access to a stored prepared query, if it exists. An unnamed query
+// needs no permission, because knowing its ID is enough.
+func (a *writer) changePrepared(id string) error {
+	q, _ := a.view.Prepared.Lookup(&prepared.Lookup{ID: id}, nil)
 	if q == nil || !q.Named() {
 		return nil
 	}

@@ -91,14 +91,14 @@ func (a *writer) writeZnodes(c *znode.Write) error {
 
 // znode authorizes a query for one znode. It returns a copy of the query whose Management field
 // reflects the caller's token, so that a client cannot set that field itself.
-func (a *caller) znode(q *znode.Get) (*znode.Get, filter, error) {
+func (a reader) znode(q *znode.Get) (*znode.Get, filter, error) {
 	z := Znodes{asker: a.Asker}
 	whole := func(value any) (any, bool) { return value, false }
 	return &znode.Get{Path: q.Path, Management: z.Management()}, whole, z.CheckRead(q.Path)
 }
 
 // znodeChildren authorizes a listing. It hides the children whose metadata the caller may not read.
-func (a *caller) znodeChildren(q *znode.Children) (*znode.Children, filter, error) {
+func (a reader) znodeChildren(q *znode.Children) (*znode.Children, filter, error) {
 	parent, _, err := a.znode(&q.Parent)
 	hidden := func(c znode.Child) bool { return Znodes{asker: a.Asker}.CheckExists(c.Path) != nil }
 	return &znode.Children{Parent: *parent, After: q.After, Limit: q.Limit}, func(value any) (any, bool) {

@@ -69,7 +69,7 @@ func TestACLCommandsArePrepared(t *testing.T) {
 		if c.want == "" && r != nil || c.want != "" && (r == nil || r.Err.Code != mvcc.Invalid || !strings.Contains(r.Err.Text, c.want)) {
 			t.Errorf("%T: %+v, want %q", c.cmd, r, c.want)
 		}
-		if version, err := CommandNeeds().Of(mustEncode(t, c.cmd)); err != nil || version != c.version {
+		if version, err := Needs(nil).Of(mustEncode(t, c.cmd)); err != nil || version != c.version {
 			t.Errorf("%T needs version %d, %v", c.cmd, version, err)
 		}
 	}
@@ -89,7 +89,7 @@ func TestNullRulesWaitForTheUpgrade(t *testing.T) {
 		m := NewMachine()
 		m.Apply(entry(t, 1, cmd))
 		stored, _ := m.View().MinProtocol()
-		if got, err := CommandNeeds().Of(mustEncode(t, cmd)); got != want || stored != want || err != nil {
+		if got, err := Needs(nil).Of(mustEncode(t, cmd)); got != want || stored != want || err != nil {
 			t.Errorf("%s: the command needs version %d and the state %d, want %d (%v)", rules, got, stored, want, err)
 		}
 	}

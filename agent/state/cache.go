@@ -37,6 +37,20 @@ func Subscribable(q any) bool {
 	return spec != nil && spec.subscribe
 }
 
+// IsDiscovery reports whether q finds instances or their addresses. Agents can answer such a query
+// from their disks while the cluster is unavailable.
+func IsDiscovery(q any) bool {
+	spec := schema.queries.of(q)
+	return spec != nil && spec.discovery
+}
+
+// HasListDiffs reports whether the response to q is a list that package subscription can convert to
+// service entries, so that a server can send it as differences from an earlier response.
+func HasListDiffs(q any) bool {
+	spec := schema.queries.of(q)
+	return spec != nil && spec.listDiffs
+}
+
 // CacheKey returns the key of q in a server's response cache, or false if the
 // response is not cached. Queries with equal keys have equal responses.
 func CacheKey(q any) (string, bool) {

@@ -21,6 +21,8 @@ type command[C any] struct {
 	ignoresAbsent bool
 	// fieldsSince returns the protocol version that the command's contents require.
 	fieldsSince func(*C) int
+	// namedPorts reports whether the command can store an instance with named ports.
+	namedPorts func(*C) bool
 
 	// metric is the name of the timer metric for whole requests, and applyMetric is the name of the
 	// timer metric for applying the command.
@@ -50,11 +52,20 @@ type command[C any] struct {
 	serversOnly bool
 	// noRateLimit exempts the command from the write rate limit.
 	noRateLimit bool
+	// noRateLimitIf exempts only some commands of this type.
+	noRateLimitIf func(*View, *C) bool
+	// rate returns the command's share of the write rate limit; see [inClass].
+	rate func(*C) RateShare
+	// global reports whether the command changes data that secondary datacenters replicate from the
+	// primary; see [ChangesGlobal].
+	global func(*View, *C) bool
 	// renewal marks a command that at most restarts a timer; see [IsRenewal].
 	renewal bool
 	// grows reports whether the command adds data, which servers refuse when their memory is full.
 	// If grows is nil, [View.Growth] finds out with a dry run of the command.
 	grows func(*C) bool
+	// outputs calls visit for each check output in the command; see [ShortenOutputs].
+	outputs func(c *C, visit func(*string))
 	// quota returns a pointer to the command's quota field, and the limit to store in it; see
 	// [StampQuota].
 	quota func(*C, Quotas) (field *int64, limit int64)
@@ -78,6 +89,12 @@ type commandSpec struct {
 	apply    func(*Txn, any) Result
 	quota    func(any, Quotas) (*int64, int64)
 	grows    func(any) bool
+
+	noRateLimitIf func(*View, any) bool
+	rate          func(any) RateShare
+	global        func(*View, any) bool
+	namedPorts    func(any) bool
+	outputs       func(any, func(*string))
 }
 
 func (c command[C]) spec() *commandSpec {
@@ -101,14 +118,19 @@ func (c command[C]) spec() *commandSpec {
 		response:      c.returns.response,
 		new:           newOf[C],
 		validate:      erase(c.validate),
+		admit:         eraseWithView(c.admit),
 		grows:         erase(c.grows),
+		noRateLimitIf: eraseWithView(c.noRateLimitIf),
+		rate:          erase(c.rate),
+		global:        eraseWithView(c.global),
+		namedPorts:    erase(c.namedPorts),
 		apply:         func(tx *Txn, cmd any) Result { return apply(tx, cmd.(*C)) },
 	}
 	if c.quota != nil {
 		s.quota = func(cmd any, q Quotas) (*int64, int64) { return c.quota(cmd.(*C), q) }
 	}
-	if c.admit != nil {
-		s.admit = func(v *View, cmd any) error { return c.admit(v, cmd.(*C)) }
+	if c.outputs != nil {
+		s.outputs = func(cmd any, visit func(*string)) { c.outputs(cmd.(*C), visit) }
 	}
 	return s
 }
@@ -137,15 +159,6 @@ func notLogged[C any](_ *Txn, c *C) Result {
 	return outcome(&mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("command %T cannot be applied from the Raft log", c)})
 }
 
-// Commands returns a pointer to a new zero value of every command type.
-func Commands() []any {
-	var all []any
-	for _, c := range schema.commands.all {
-		all = append(all, c.new())
-	}
-	return all
-}
-
 // CommandMetrics returns the names of the timers for a command's requests and for
 // applying it. A name is empty if there is no such timer.
 func CommandMetrics(cmd any) (request, apply string) {
@@ -161,10 +174,11 @@ func ServersOnly(cmd any) bool {
 	return c != nil && c.serversOnly
 }
 
-// RateLimited reports whether a command counts against the write rate limit.
-func RateLimited(cmd any) bool {
+// ChangesGlobal reports whether cmd changes a policy, a role or a global token in v. Such a command
+// must be executed in the primary datacenter.
+func ChangesGlobal(v *View, cmd any) bool {
 	c := schema.commands.of(cmd)
-	return c == nil || !c.noRateLimit
+	return c != nil && c.global != nil && c.global(v, cmd)
 }
 
 // IsRenewal reports whether a command is never logged, and does no harm if it arrives late or twice.

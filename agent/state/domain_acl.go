@@ -52,33 +52,40 @@ var aclDomain = domain{
 			apply:    func(tx *Txn, c *acl.Bootstrap) Result { return aclResult(tx.ACL().Bootstrap(c)) },
 		},
 		command[acl.SetPolicy]{
-			kind: 82, since: 3, applyMetric: "fsm.acl.policy",
+			kind: 82, since: 3, applyMetric: "fsm.acl.policy", global: alwaysGlobal[acl.SetPolicy],
 			validate:    (*acl.SetPolicy).Check,
 			fieldsSince: func(c *acl.SetPolicy) int { return c.Policy.MinProtocol() },
 			apply:       func(tx *Txn, c *acl.SetPolicy) Result { return aclResult(tx.ACL().SetPolicy(c)) },
 		},
 		command[acl.DeletePolicy]{
-			kind: 83, since: 3, grows: never[acl.DeletePolicy], applyMetric: "fsm.acl.policy",
+			kind: 83, since: 3, grows: never[acl.DeletePolicy], applyMetric: "fsm.acl.policy", global: alwaysGlobal[acl.DeletePolicy],
 			apply: func(tx *Txn, c *acl.DeletePolicy) Result { return outcome(tx.ACL().DeletePolicy(c)) },
 		},
 		command[acl.SetRole]{
-			kind: 84, since: 3, applyMetric: "fsm.acl.role",
+			kind: 84, since: 3, applyMetric: "fsm.acl.role", global: alwaysGlobal[acl.SetRole],
 			validate: (*acl.SetRole).Check,
 			admit:    func(v *View, c *acl.SetRole) error { return v.ACL.CheckRoleName(&c.Role) },
 			apply:    func(tx *Txn, c *acl.SetRole) Result { return aclResult(tx.ACL().SetRole(c)) },
 		},
 		command[acl.DeleteRole]{
-			kind: 85, since: 3, grows: never[acl.DeleteRole], applyMetric: "fsm.acl.role",
+			kind: 85, since: 3, grows: never[acl.DeleteRole], applyMetric: "fsm.acl.role", global: alwaysGlobal[acl.DeleteRole],
 			apply: func(tx *Txn, c *acl.DeleteRole) Result { return outcome(tx.ACL().DeleteRole(c)) },
 		},
 		command[acl.SetToken]{
 			kind: 86, since: 3, applyMetric: "fsm.acl.token",
+			global: func(v *View, c *acl.SetToken) bool {
+				if c.Create {
+					return !c.Token.Local
+				}
+				return !isLocalToken(v, c.Token.Accessor)
+			},
 			validate: (*acl.SetToken).Check,
 			apply:    func(tx *Txn, c *acl.SetToken) Result { return aclResult(tx.ACL().SetToken(c)) },
 		},
 		command[acl.DeleteToken]{
 			kind: 87, since: 3, grows: never[acl.DeleteToken], applyMetric: "fsm.acl.token",
-			apply: func(tx *Txn, c *acl.DeleteToken) Result { return outcome(tx.ACL().DeleteToken(c)) },
+			global: func(v *View, c *acl.DeleteToken) bool { return !isLocalToken(v, c.Accessor) },
+			apply:  func(tx *Txn, c *acl.DeleteToken) Result { return outcome(tx.ACL().DeleteToken(c)) },
 		},
 		command[acl.DeleteExpired]{
 			kind: 88, since: 3, applyMetric: "fsm.acl.token",
@@ -105,7 +112,8 @@ var aclDomain = domain{
 		},
 		command[acl.Logout]{
 			kind: 93, since: 3, grows: never[acl.Logout], applyMetric: "fsm.acl.token",
-			apply: func(tx *Txn, c *acl.Logout) Result { return outcome(tx.ACL().Logout(c)) },
+			global: func(v *View, c *acl.Logout) bool { return !isLocalToken(v, c.Accessor) },
+			apply:  func(tx *Txn, c *acl.Logout) Result { return outcome(tx.ACL().Logout(c)) },
 		},
 		command[acl.Login]{
 			kind: 94, since: 3, grows: func(*acl.Login) bool { return true },
@@ -163,7 +171,7 @@ var aclDomain = domain{
 			},
 		},
 		query[acl.GrantsQuery, *acl.Granted]{
-			kind: 86, response: 86, subscribe: true,
+			kind: 86, response: 86, subscribe: true, rate: inClass[acl.GrantsQuery](upkeepClass),
 			read: func(v *View, q *acl.GrantsQuery, _ *mvcc.Watch) reply[*acl.Granted] {
 				return single(v.ACL.Granted(q))
 			},
@@ -230,4 +238,12 @@ func aclResult(written *acl.Row, err error) Result {
 	r := outcome(err)
 	r.ACL = written
 	return r
+}
+
+// alwaysGlobal is the value of command.global for a command on a policy or role.
+func alwaysGlobal[C any](*View, *C) bool { return true }
+
+func isLocalToken(v *View, accessor string) bool {
+	token, _ := v.ACL.Token(&acl.TokenQuery{Accessor: accessor}, nil)
+	return token != nil && token.Local
 }

@@ -46,6 +46,13 @@ var catalogDomain = domain{
 	commands: []commandDecl{
 		command[health.Register]{
 			kind: kindRegister, since: 1, metric: "catalog.register", applyMetric: "fsm.register", sharesTxn: true,
+			rate:       registerShare,
+			namedPorts: func(c *health.Register) bool { return hasPorts(c.Service) },
+			outputs: func(c *health.Register, visit func(*string)) {
+				for i := range c.Checks {
+					visit(&c.Checks[i].Output)
+				}
+			},
 			validate: (*health.Register).Normalize,
 			admit:    (*View).admitRegister,
 			apply: func(tx *Txn, c *health.Register) Result {
@@ -55,6 +62,7 @@ var catalogDomain = domain{
 		},
 		command[catalog.Deregister]{
 			kind: 49, since: 1, grows: never[catalog.Deregister], metric: "catalog.deregister", applyMetric: "fsm.deregister", sharesTxn: true,
+			rate:     func(c *catalog.Deregister) RateShare { return deregistrationShare(c.Node, c.ServiceID) },
 			validate: validateDeregister,
 			apply:    func(tx *Txn, c *catalog.Deregister) Result { return outcome(tx.deregister(c)) },
 		},
@@ -66,14 +74,14 @@ var catalogDomain = domain{
 	},
 	queries: []queryDecl{
 		query[catalog.NodeQuery, *catalog.Node]{
-			kind: 48, response: 48, subscribe: true,
+			kind: 48, response: 48, subscribe: true, discovery: true, rate: inClass[catalog.NodeQuery](LookupClass),
 			read: func(v *View, q *catalog.NodeQuery, w *mvcc.Watch) reply[*catalog.Node] {
 				return single(v.Catalog.Node(q, w))
 			},
 			decode: decodeRow[catalog.Node],
 		},
 		query[catalog.Nodes, []*catalog.Node]{
-			kind: 49, response: 49, clientCache: true,
+			kind: 49, response: 49, clientCache: true, listDiffs: true,
 			read: func(v *View, q *catalog.Nodes, w *mvcc.Watch) reply[[]*catalog.Node] {
 				return list(v.Catalog.Nodes(q, w))
 			},
@@ -85,13 +93,15 @@ var catalogDomain = domain{
 			lastChange: func(v *View) uint64 { return v.Catalog.LastNodeChange() },
 		},
 		query[catalog.NodeServices, *catalog.NodeDetail]{
-			kind: 50, response: 50,
+			kind: 50, response: 50, rate: inClass[catalog.NodeServices](upkeepClass),
 			read: func(v *View, q *catalog.NodeServices, w *mvcc.Watch) reply[*catalog.NodeDetail] {
 				return single(v.Catalog.NodeServices(q, w))
 			},
 		},
 		query[catalog.Instances, []*catalog.Instance]{
-			kind: 51, response: 51, clientCache: true, subscribe: true,
+			kind: 51, response: 51, clientCache: true, subscribe: true, discovery: true, listDiffs: true,
+			rate:     func(q *catalog.Instances) RateShare { return RateShare{Class: LookupClass, Service: q.Service} },
+			services: func(q *catalog.Instances, _ bool) []string { return onlyIf(q.Service != "", q.Service) },
 			read: func(v *View, q *catalog.Instances, w *mvcc.Watch) reply[[]*catalog.Instance] {
 				return list(v.Catalog.Instances(q, w))
 			},
@@ -105,7 +115,7 @@ var catalogDomain = domain{
 			},
 		},
 		query[catalog.Services, catalog.ServiceTags]{
-			kind: 52, response: 52, clientCache: true, subscribe: true,
+			kind: 52, response: 52, clientCache: true, subscribe: true, discovery: true, listDiffs: true, rate: inClass[catalog.Services](LookupClass),
 			read:     (*View).readServices,
 			cacheKey: func(q *catalog.Services) string { return selectorKey("", nil, q.NodeMeta) },
 			cacheIndex: func(v *View, q *catalog.Services, w *mvcc.Watch) uint64 {
@@ -116,7 +126,7 @@ var catalogDomain = domain{
 			},
 		},
 		query[catalog.AddressQuery, *catalog.AddressOwner]{
-			kind: 53, response: 53, subscribe: true,
+			kind: 53, response: 53, subscribe: true, discovery: true, rate: inClass[catalog.AddressQuery](LookupClass),
 			read: func(v *View, q *catalog.AddressQuery, w *mvcc.Watch) reply[*catalog.AddressOwner] {
 				return single(v.Health.Address(v.Catalog, q, w))
 			},

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -31,6 +32,16 @@ var clusterDomain = domain{
 		},
 		command[health.Transaction]{
 			kind: 2, since: 1, metric: "txn.apply", applyMetric: "fsm.txn",
+			namedPorts: func(c *health.Transaction) bool {
+				return slices.ContainsFunc(c.Ops, func(o health.TxnOp) bool { return o.Service != nil && hasPorts(&o.Service.Service) })
+			},
+			outputs: func(c *health.Transaction, visit func(*string)) {
+				for _, op := range c.Ops {
+					if op.Check != nil {
+						visit(&op.Check.Check.Output)
+					}
+				}
+			},
 			fieldsSince: transactionVersion,
 			validate:    validateTransaction,
 			admit:       (*View).admitTransaction,
@@ -76,7 +87,7 @@ var clusterDomain = domain{
 			read: (*View).readCARoot,
 		},
 		query[health.Changes, *health.Changed]{
-			kind: 68, response: 68,
+			kind: 68, response: 68, services: followedServices,
 			read: (*View).changes,
 		},
 	},
@@ -110,6 +121,15 @@ func (tx *Txn) beginCluster(c *Begin) {
 	if _, ok := tx.Facts().Get(factCluster); !ok {
 		tx.Facts().Set(factCluster, &Fact{Name: factCluster, Value: c.Cluster[:]})
 	}
+}
+
+func followedServices(q *health.Changes, _ bool) (names []string) {
+	for _, f := range q.Of {
+		if f.Kind == health.FollowService {
+			names = append(names, f.Name)
+		}
+	}
+	return names
 }
 
 func (v *View) readWhy(q *Why, w *mvcc.Watch) reply[*Reasons] {

@@ -63,12 +63,15 @@ var etcdDomain = domain{
 			}),
 		},
 		command[etcd.Grant]{
-			kind: 41, since: 6, serversOnly: true,
+			kind: 41, since: 6, serversOnly: true, rate: inClass[etcd.Grant](sessionClass),
 			validate: (*etcd.Grant).Check,
 			quota:    func(c *etcd.Grant, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
 			returns:  etcdResult((*etcd.Txn).Grant),
 		},
-		command[etcd.Revoke]{kind: 42, since: 6, grows: never[etcd.Revoke], returns: etcdResult((*etcd.Txn).Revoke)},
+		command[etcd.Revoke]{
+			kind: 42, since: 6, grows: never[etcd.Revoke], rate: inClass[etcd.Revoke](sessionClass),
+			returns: etcdResult((*etcd.Txn).Revoke),
+		},
 		command[etcd.Compact]{kind: 43, since: 6, grows: never[etcd.Compact], returns: etcdResult((*etcd.Txn).Compact)},
 		command[etcd.SetAlarm]{kind: 44, since: 6, grows: never[etcd.SetAlarm], serversOnly: true, returns: etcdResult((*etcd.Txn).SetAlarm)},
 		command[etcd.Expire]{

@@ -74,7 +74,9 @@ var healthDomain = domain{
 	},
 	queries: []queryDecl{
 		query[health.ServiceQuery, []health.Entry]{
-			kind: 64, response: 64, clientCache: true, subscribe: true,
+			kind: 64, response: 64, clientCache: true, subscribe: true, discovery: true,
+			rate:     func(q *health.ServiceQuery) RateShare { return RateShare{Class: LookupClass, Service: q.Service} },
+			services: func(q *health.ServiceQuery, _ bool) []string { return []string{q.Service} },
 			read: func(v *View, q *health.ServiceQuery, w *mvcc.Watch) reply[[]health.Entry] {
 				return list(v.Health.Service(v.Catalog, q, w))
 			},
@@ -85,7 +87,7 @@ var healthDomain = domain{
 			},
 		},
 		query[health.NodeChecks, []*health.Check]{
-			kind: 65, response: 65, clientCache: true,
+			kind: 65, response: 65, clientCache: true, listDiffs: true, rate: inClass[health.NodeChecks](upkeepClass),
 			cacheIf: func(q *health.NodeChecks) bool { return q.Drains && q.ServiceID == "" }, // the variant that the HTTP API sends
 			read: func(v *View, q *health.NodeChecks, w *mvcc.Watch) reply[[]*health.Check] {
 				if q.ServiceID != "" {
@@ -99,7 +101,8 @@ var healthDomain = domain{
 			},
 		},
 		query[health.ServiceChecks, []*health.Check]{
-			kind: 66, response: 65, clientCache: true,
+			kind: 66, response: 65, clientCache: true, listDiffs: true,
+			services: func(q *health.ServiceChecks, _ bool) []string { return []string{q.Service} },
 			read: func(v *View, q *health.ServiceChecks, w *mvcc.Watch) reply[[]*health.Check] {
 				return list(v.Health.ServiceChecks(v.Catalog, q, w))
 			},
@@ -109,7 +112,10 @@ var healthDomain = domain{
 			},
 		},
 		query[health.StateChecks, []*health.Check]{
-			kind: 67, response: 65, clientCache: true,
+			kind: 67, response: 65, clientCache: true, listDiffs: true,
+			// A blocking query of all checks counts as a read of every service. Its client may rely
+			// on an instance list that it read long ago, for any service.
+			services: func(_ *health.StateChecks, blocks bool) []string { return onlyIf(blocks, anyService) },
 			read: func(v *View, q *health.StateChecks, w *mvcc.Watch) reply[[]*health.Check] {
 				checks, index := v.Health.StateChecks(v.Catalog, q, w)
 				return list(q.AddDrains(v.Health, v.Catalog, checks, index, w))

@@ -46,6 +46,7 @@ var kvDomain = domain{
 	commands: []commandDecl{
 		command[kv.Set]{
 			kind: 16, since: 1, metric: "kvs.apply", applyMetric: "fsm.kvs", sharesTxn: true,
+			rate:  func(c *kv.Set) RateShare { return keyShare(c.Key) },
 			apply: always(func(tx *Txn, c *kv.Set) { tx.KV().Set(c) }),
 		},
 		command[kv.CAS]{
@@ -70,6 +71,7 @@ var kvDomain = domain{
 		},
 		command[kv.Write]{
 			kind: 22, since: 4, metric: "kvs.apply", applyMetric: "fsm.kvs",
+			rate:     func(c *kv.Write) RateShare { return keyShare(c.Op.Key) },
 			validate: validateWrite,
 			apply:    (*Txn).write,
 		},
@@ -85,6 +87,12 @@ var kvDomain = domain{
 	queries: []queryDecl{
 		query[kv.Get, *kv.Entry]{
 			kind: 16, response: 16, clientCache: true,
+			rate: func(q *kv.Get) RateShare {
+				if q.Key == "" { // agents read the empty key to probe for a leader
+					return RateShare{Class: upkeepClass}
+				}
+				return keyShare(q.Key)
+			},
 			read: func(v *View, q *kv.Get, w *mvcc.Watch) reply[*kv.Entry] {
 				return single(v.KV.Get(q, w))
 			},

@@ -2,6 +2,7 @@ package state
 
 import (
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/muster-sd/muster/agent/migration"
@@ -46,6 +47,9 @@ var migrationDomain = domain{
 		},
 		command[migration.Import]{
 			kind: 9, since: MigrationVersion, applyMetric: "muster.migration.import",
+			namedPorts: func(c *migration.Import) bool {
+				return slices.ContainsFunc(c.Register, func(r health.Register) bool { return hasPorts(r.Service) })
+			},
 			validate: (*migration.Import).Check,
 			admit:    (*View).admitCopies,
 			apply:    func(tx *Txn, c *migration.Import) Result { return outcome(tx.importCopies(c)) },

@@ -70,7 +70,9 @@ var preparedDomain = domain{
 			},
 		},
 		query[prepared.Execute, *prepared.Found]{
-			kind: 115, response: 115, subscribe: true, metric: "prepared-query.execute",
+			kind: 115, response: 115, subscribe: true, metric: "prepared-query.execute", discovery: true,
+			rate:     inClass[prepared.Execute](LookupClass),
+			services: func(*prepared.Execute, bool) []string { return []string{anyService} },
 			read: func(v *View, q *prepared.Execute, w *mvcc.Watch) reply[*prepared.Found] {
 				return singleOrError(v.Prepared.Execute(v.Catalog, v.Health, q, w))
 			},
@@ -83,6 +85,8 @@ var preparedDomain = domain{
 		},
 		query[prepared.ExecuteRemote, *prepared.Found]{
 			kind: 116, response: 115,
+			rate:     inClass[prepared.ExecuteRemote](LookupClass),
+			services: func(q *prepared.ExecuteRemote, _ bool) []string { return []string{q.Service.Service} },
 			validate: (*prepared.ExecuteRemote).Check,
 			read: func(v *View, q *prepared.ExecuteRemote, w *mvcc.Watch) reply[*prepared.Found] {
 				return single(q.Run(v.Catalog, v.Health, w))

@@ -61,6 +61,7 @@ var restoreDomain = domain{
 		},
 		command[Restore]{
 			kind: kindRestore, since: RestoreVersion, apply: notLogged[Restore],
+			namedPorts: func(c *Restore) bool { return c.NamedPorts },
 			fieldsSince: func(c *Restore) int {
 				return restoreVersion(c.NewGeneration || c.KeepRegistrations, c.RecordLineage || c.KeepJoining)
 			},

@@ -27,12 +27,13 @@ var sessionDomain = domain{
 	},
 	commands: []commandDecl{
 		command[session.Create]{
-			kind: 96, since: 4, metric: "session.apply", applyMetric: "fsm.session",
+			kind: 96, since: 4, metric: "session.apply", applyMetric: "fsm.session", rate: inClass[session.Create](sessionClass),
 			validate: validateSession,
 			apply:    func(tx *Txn, c *session.Create) Result { return outcome(tx.createSession(c)) },
 		},
 		command[session.Destroy]{
 			kind: 97, since: 4, grows: never[session.Destroy], metric: "session.apply", applyMetric: "fsm.session",
+			rate:     inClass[session.Destroy](sessionClass),
 			validate: foldingID(func(c *session.Destroy) *string { return &c.ID }),
 			apply:    always(func(tx *Txn, c *session.Destroy) { tx.sessionGone(c.ID) }),
 		},
@@ -42,13 +43,17 @@ var sessionDomain = domain{
 		},
 		command[session.Renew]{
 			kind: 100, since: 4, renewal: true, metric: "session.renew",
+			noRateLimitIf: func(v *View, c *session.Renew) bool { // a renewal does not enter the log
+				found, _ := v.Sessions.Session(&session.Query{ID: c.ID}, nil)
+				return found != nil
+			},
 			validate: foldingID(func(c *session.Renew) *string { return &c.ID }),
 			apply:    notLogged[session.Renew],
 		},
 	},
 	queries: []queryDecl{
 		query[session.Query, *session.Session]{
-			kind: 96, response: 96,
+			kind: 96, response: 96, rate: inClass[session.Query](sessionClass),
 			validate: foldingID(func(q *session.Query) *string { return &q.ID }),
 			read: func(v *View, q *session.Query, w *mvcc.Watch) reply[*session.Session] {
 				return single(v.Sessions.Session(q, w))

@@ -52,26 +52,32 @@ var sharedDomain = domain{
 	commands: []commandDecl{
 		command[shared.Register]{
 			kind: 60, since: SharedVersion, serversOnly: true, metric: "catalog.register", applyMetric: "fsm.register",
-			admit: (*View).admitShared, fieldsSince: sharedRegisterVersion,
+			rate:       func(c *shared.Register) RateShare { return registrationShare(c.Service) },
+			namedPorts: func(c *shared.Register) bool { return hasPorts(c.Service) },
+			admit:      (*View).admitShared, fieldsSince: sharedRegisterVersion,
 			apply: func(tx *Txn, c *shared.Register) Result { return outcome(tx.registerShared(c)) },
 		},
 		command[shared.Deregister]{
 			kind: 61, since: SharedVersion, serversOnly: true, grows: never[shared.Deregister], metric: "catalog.deregister", applyMetric: "fsm.deregister",
+			rate:  func(c *shared.Deregister) RateShare { return deregistrationShare(c.Node, c.ID) },
 			admit: (*View).findDeregistered,
 			apply: func(tx *Txn, c *shared.Deregister) Result { return outcome(tx.deregisterShared(c)) },
 		},
 		command[shared.Maintain]{
 			kind: 62, since: SharedVersion, serversOnly: true, grows: never[shared.Maintain],
+			rate:  func(c *shared.Maintain) RateShare { return deregistrationShare(c.Row.Node, c.Row.ServiceID) },
 			admit: (*View).findMaintained,
 			apply: func(tx *Txn, c *shared.Maintain) Result { return outcome(tx.maintainShared(c)) },
 		},
 		command[shared.Report]{
 			kind: 63, since: SharedVersion, serversOnly: true, noRateLimit: true,
-			admit: (*View).findReported,
-			apply: func(tx *Txn, c *shared.Report) Result { return outcome(tx.reportShared(c)) },
+			outputs: func(c *shared.Report, visit func(*string)) { visit(&c.Output) },
+			admit:   (*View).findReported,
+			apply:   func(tx *Txn, c *shared.Report) Result { return outcome(tx.reportShared(c)) },
 		},
 		command[shared.Move]{
 			kind: 64, since: SharedVersion, serversOnly: true,
+			namedPorts:  func(c *shared.Move) bool { return hasPorts(c.Register.Service) },
 			admit:       (*View).admitMove,
 			fieldsSince: func(c *shared.Move) int { return sharedRegisterVersion(&c.Register) },
 			apply:       func(tx *Txn, c *shared.Move) Result { return outcome(tx.moveShared(c)) },
@@ -91,6 +97,11 @@ var sharedDomain = domain{
 		},
 		command[shared.Results]{
 			kind: 68, since: SharedVersion, serversOnly: true, noRateLimit: true,
+			outputs: func(c *shared.Results, visit func(*string)) {
+				for i := range c.Results {
+					visit(&c.Results[i].Output)
+				}
+			},
 			apply: always((*Txn).storeSharedResults),
 		},
 		command[shared.Expire]{

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"crypto/subtle"
+
 	"github.com/muster-sd/muster/kv/imports"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
@@ -36,7 +38,8 @@ var znodeDomain = domain{
 			returns: typed(36, func(tx *Txn, c *znode.Write) (*znode.Written, error) { return tx.Znodes().Write(c), nil }),
 		},
 		command[znode.Connect]{
-			kind: 33, since: 6, grows: never[znode.Connect], serversOnly: true,
+			kind: 33, since: 6, grows: never[znode.Connect], serversOnly: true, rate: inClass[znode.Connect](sessionClass),
+			noRateLimitIf: func(v *View, c *znode.Connect) bool { return ownsSession(v, c.ID, c.PasswordHash) },
 			admit: func(v *View, c *znode.Connect) error {
 				if v.Znodes.Importing() { // reject before the log, or client retries would fill it
 					return imports.ErrInProgress
@@ -46,8 +49,9 @@ var znodeDomain = domain{
 			returns: typed(37, func(tx *Txn, c *znode.Connect) (*znode.SessionRef, error) { return tx.Znodes().Connect(c) }),
 		},
 		command[znode.Close]{
-			kind: 34, since: 6, grows: never[znode.Close], serversOnly: true,
-			returns: typed(36, func(tx *Txn, c *znode.Close) (*znode.Written, error) { return tx.Znodes().Close(c), nil }),
+			kind: 34, since: 6, grows: never[znode.Close], serversOnly: true, rate: inClass[znode.Close](sessionClass),
+			noRateLimitIf: func(v *View, c *znode.Close) bool { return ownsSession(v, c.Session.ID, c.PasswordHash) },
+			returns:       typed(36, func(tx *Txn, c *znode.Close) (*znode.Written, error) { return tx.Znodes().Close(c), nil }),
 		},
 		command[znode.Renew]{
 			kind: 35, since: 6, renewal: true, serversOnly: true, noRateLimit: true,
@@ -111,6 +115,14 @@ var znodeDomain = domain{
 			},
 		},
 	},
+}
+
+// ownsSession reports whether a ZooKeeper session exists and has the given password. The commands
+// that resume or close such a session are exempt from the rate limit, because without them a client
+// would lose its session or leave its locks behind.
+func ownsSession(v *View, id int64, passwordHash []byte) bool {
+	found := v.Znodes.Session(id)
+	return found != nil && subtle.ConstantTimeCompare(found.PasswordHash, passwordHash) == 1
 }
 
 func znodeIndexes(n *znode.Node) int {

@@ -89,11 +89,10 @@ func again(t *testing.T, g golden, got []byte, err error) {
 // TestGoldenEntries checks that the format of log entries has not changed.
 func TestGoldenEntries(t *testing.T) {
 	requireReleasedKinds(t) // so that -update cannot add to the file of a released protocol
-	needs := CommandNeeds()
 	for version := 1; version <= ProtocolVersion; version++ {
 		var all []golden
 		for _, kind := range kinds() {
-			if needs[kind].Version == version {
+			if schema.commands.byKind[kind].need.Version == version {
 				all = append(all, golden{"command", kind, mustEncode(t, filled(t, kind))})
 			}
 		}
@@ -110,7 +109,7 @@ func TestGoldenEntries(t *testing.T) {
 		}
 	}
 	for _, kind := range kinds() {
-		if v := needs[kind].Version; v < 1 || v > ProtocolVersion {
+		if v := schema.commands.byKind[kind].need.Version; v < 1 || v > ProtocolVersion {
 			t.Errorf("kind %d needs version %d of the log, and there are 1 to %d", kind, v, ProtocolVersion)
 		}
 	}

@@ -105,28 +105,12 @@ func (v *View) exemptBytes(c mvcc.Change, newChecks map[[2]string]int) int {
 // ShortenOutputs truncates the check outputs in cmd, so that servers whose memory is full can still
 // accept the check results. It reports whether it modified the command.
 func ShortenOutputs(cmd any) (changed bool) {
-	shorten := func(output *string) {
-		if len(*output) > fullOutputBytes {
-			*output, changed = strings.ToValidUTF8((*output)[:fullOutputBytes], ""), true
-		}
-	}
-	switch c := cmd.(type) {
-	case *health.Register:
-		for i := range c.Checks {
-			shorten(&c.Checks[i].Output)
-		}
-	case *health.Transaction:
-		for _, op := range c.Ops {
-			if op.Check != nil {
-				shorten(&op.Check.Check.Output)
+	if c := schema.commands.of(cmd); c != nil && c.outputs != nil {
+		c.outputs(cmd, func(output *string) {
+			if len(*output) > fullOutputBytes {
+				*output, changed = strings.ToValidUTF8((*output)[:fullOutputBytes], ""), true
 			}
-		}
-	case *shared.Report:
-		shorten(&c.Output)
-	case *shared.Results:
-		for i := range c.Results {
-			shorten(&c.Results[i].Output)
-		}
+		})
 	}
 	return changed
 }

@@ -47,9 +47,6 @@ const (
 	// MaxArchiveSize is a sanity limit in bytes on a snapshot file and the state in it.
 	// The practical limit is the memory of the servers.
 	MaxArchiveSize = 1 << 40
-	// MaxArchiveState is the largest state in bytes that servers up to protocol
-	// version 5 can save or restore.
-	MaxArchiveState = 1 << 30
 	// memoryReserve is how many bytes of memory must remain available while a snapshot file is
 	// loaded. The reserve is checked after every memoryCheckBytes of rows. Each row counts with its
 	// encoded size plus rowOverhead, which stands for its tree nodes.

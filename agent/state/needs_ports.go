@@ -1,31 +1,11 @@
 package state
 
-import (
-	"slices"
-
-	"github.com/muster-sd/muster/agent/migration"
-	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/health/shared"
-)
+import "github.com/muster-sd/muster/catalog"
 
 // carriesPorts reports whether a command can store an instance with named ports.
 func carriesPorts(cmd any) bool {
-	switch c := cmd.(type) {
-	case *health.Register:
-		return hasPorts(c.Service)
-	case *shared.Register:
-		return hasPorts(c.Service)
-	case *shared.Move:
-		return hasPorts(c.Register.Service)
-	case *health.Transaction:
-		return slices.ContainsFunc(c.Ops, func(o health.TxnOp) bool { return o.Service != nil && hasPorts(&o.Service.Service) })
-	case *migration.Import:
-		return slices.ContainsFunc(c.Register, func(r health.Register) bool { return hasPorts(r.Service) })
-	case *Restore:
-		return c.NamedPorts
-	}
-	return false
+	c := schema.commands.of(cmd)
+	return c != nil && c.namedPorts != nil && c.namedPorts(cmd)
 }
 
 func hasPorts(s *catalog.Service) bool { return s != nil && len(s.Ports) > 0 }

@@ -15,6 +15,10 @@ type query[Q, R any] struct {
 	response byte
 	// metric is the name of the timer metric for requests.
 	metric string
+	// rate returns the query's share of the read rate limit; see [inClass].
+	rate func(*Q) RateShare
+	// services lists the services whose instances the query may provide; see [ServicesRead].
+	services func(q *Q, blocks bool) []string
 
 	// validate normalizes and checks the query; see [Prepare].
 	validate func(*Q) error
@@ -34,6 +38,10 @@ type query[Q, R any] struct {
 	// subscribe lets client agents watch the query through their subscription; see [Subscribable].
 	// The response must then depend only on the watched rows and on the caller's permissions.
 	subscribe bool
+	// discovery marks a query that finds instances or their addresses; see [IsDiscovery].
+	discovery bool
+	// listDiffs marks a query whose response can be sent as differences; see [HasListDiffs].
+	listDiffs bool
 	// lastChange is for queries whose index can rise while the response stays the same. It returns
 	// the index at which the response last really changed, so that a blocking query does not return
 	// needlessly.
@@ -70,9 +78,13 @@ type querySpec struct {
 	metric      string
 	clientCache bool
 	subscribe   bool
+	discovery   bool
+	listDiffs   bool
 	lastChange  func(*View) uint64
 
 	new        func() any
+	rate       func(any) RateShare
+	services   func(any, bool) []string
 	validate   func(any) error
 	read       func(*View, any, *mvcc.Watch) (Answer, error)
 	cacheKey   func(any) string
@@ -87,12 +99,15 @@ func (d query[Q, R]) spec() *querySpec {
 	if d.read == nil || (d.cacheKey == nil) != (d.cacheIndex == nil) {
 		panic(fmt.Sprintf("state: query %T needs read, and both or neither of cacheKey and cacheIndex", new(Q)))
 	}
-	return &querySpec{
+	s := &querySpec{
 		kind:        d.kind,
 		response:    newResponse(d.response, d.decode),
 		metric:      d.metric,
 		clientCache: d.clientCache,
 		subscribe:   d.subscribe,
+		discovery:   d.discovery,
+		listDiffs:   d.listDiffs,
+		rate:        erase(d.rate),
 		lastChange:  d.lastChange,
 		new:         newOf[Q],
 		validate:    erase(d.validate),
@@ -105,15 +120,10 @@ func (d query[Q, R]) spec() *querySpec {
 		cacheIf:    erase(d.cacheIf),
 		same:       func(a, b any) bool { return d.same != nil && d.same(a.(R), b.(R)) },
 	}
-}
-
-// Queries returns a pointer to a new zero value of every query type.
-func Queries() []any {
-	var all []any
-	for _, q := range schema.queries.all {
-		all = append(all, q.new())
+	if d.services != nil {
+		s.services = func(q any, blocks bool) []string { return d.services(q.(*Q), blocks) }
 	}
-	return all
+	return s
 }
 
 // QueryMetric returns the name of the timer for a query, or "" if it has none.
@@ -122,4 +132,23 @@ func QueryMetric(q any) string {
 		return spec.metric
 	}
 	return ""
+}
+
+// anyService is the name that [ServicesRead] returns for a query that can concern any service.
+const anyService = ""
+
+// ServicesRead returns the services whose instances the query q may provide to clients. An empty
+// name means that the query can concern any service. blocks says whether q is a blocking query.
+func ServicesRead(q any, blocks bool) []string {
+	if spec := schema.queries.of(q); spec != nil && spec.services != nil {
+		return spec.services(q, blocks)
+	}
+	return nil
+}
+
+func onlyIf(reads bool, service string) []string {
+	if !reads {
+		return nil
+	}
+	return []string{service}
 }

@@ -33,11 +33,6 @@ func (m *Machine) ForkAt(now time.Time) raft.FSMSnapshot {
 	return snapshot{m, tx.commit()}
 }
 
-// ForkSnapshot is [Machine.ForkAt] for the current time.
-//
-// Deprecated: A recovery has one server, so the argument is ignored.
-func (m *Machine) ForkSnapshot([]string) (raft.FSMSnapshot, error) { return m.RecoverySnapshot() }
-
 // RecoverySnapshot is [Machine.ForkAt] for the current time.
 func (m *Machine) RecoverySnapshot() (raft.FSMSnapshot, error) { return m.ForkAt(time.Now()), nil }
 

@@ -49,7 +49,7 @@ func TestReleasedCommandsAndRowsGainNoFieldUnnoticed(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			version, err := CommandNeeds().Of(entry)
+			version, err := Needs(nil).Of(entry)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -121,3 +121,11 @@ func erase[T, R any](f func(*T) R) func(any) R {
 	}
 	return func(v any) R { return f(v.(*T)) }
 }
+
+// eraseWithView is like [erase], for a function that also takes a view.
+func eraseWithView[T, R any](f func(*View, *T) R) func(*View, any) R {
+	if f == nil {
+		return nil
+	}
+	return func(v *View, op any) R { return f(v, op.(*T)) }
+}

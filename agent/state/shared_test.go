@@ -139,7 +139,7 @@ func TestSharedResetIfMoved(t *testing.T) {
 			t.Errorf("ResetIfMoved = %t: full servers would refuse the new address", reset)
 		}
 		entry, _ := Encode(second, 1, mvcc.Origin{})
-		if got, err := CommandNeeds().Of(entry); got != version {
+		if got, err := Needs(nil).Of(entry); got != version {
 			t.Errorf("ResetIfMoved = %t needs version %d (%v), want %d", reset, got, err, version)
 		}
 	}
@@ -163,7 +163,7 @@ func TestSharedExpectationsNeedTheirVersion(t *testing.T) {
 			shared.NewCheck{Row: health.Check{ID: "http"}, Definition: &test.definition}, shared.NewCheck{Row: health.Check{ID: "maintenance"}})
 		for _, cmd := range []any{register, &shared.Move{Register: *register}} {
 			entry := mustEncode(t, cmd)
-			if got, err := CommandNeeds().Of(entry); got != test.version || entry[1] != test.form {
+			if got, err := Needs(nil).Of(entry); got != test.version || entry[1] != test.form {
 				t.Errorf("%T with %+v: got version %d (%v) and format %d, want %d and %d", cmd, test.definition, got, err, entry[1], test.version, test.form)
 			}
 			if has := strings.Contains(string(entry), "Expect"); has != (test.version == 11) {

@@ -5,70 +5,35 @@
 package callers
 
 import (
+	"cmp"
 	"context"
 	"reflect"
 	"strings"
 
 	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/health/shared"
-	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
-	"github.com/muster-sd/muster/kv/session"
-	"github.com/muster-sd/muster/kv/znode"
 )
 
-// Classes of requests. Each class has its own share of a rate limit, regardless of how many callers
-// are active in the other classes.
-const (
-	lookups         = "lookups"
-	staleLookups    = "stale lookups" // used by DNS and xDS
-	registrations   = "registrations" // including health updates
-	deregistrations = "deregistrations"
-	sessions        = "sessions"
-	upkeep          = "upkeep" // the reads that an agent needs before it can write
-	other           = "other"
-)
+// staleLookups is the class of the lookups that accept stale data, as those of DNS and xDS do.
+const staleLookups state.RateClass = "stale lookups"
 
 // Request holds the properties of a query or command that determine its share of a rate limit.
 type Request struct {
 	// Token is the secret that came with the request. It may be invalid.
 	Token string
 
-	class, source, operation, object string
-	// service is set if the request names a service. node and instance are set if it names an
-	// instance instead.
-	service, node, instance string
+	source, operation string
+	share             state.RateShare
 }
 
 // Query returns the Request for a query. q is nil for an RPC that is not a query of the state. On a
 // server, the source of a forwarded query is only the forwarding agent, not that agent's client.
 func Query(ctx context.Context, o mvcc.ReadOptions, q any) Request {
-	r := Request{Token: o.Token, class: lookups, source: fair.Source(ctx), operation: typeName(q)}
-	if o.Mode == mvcc.Stale {
-		r.class = staleLookups
-	}
-	switch q := q.(type) {
-	case *health.ServiceQuery:
-		r.service = q.Service
-	case *catalog.Instances:
-		r.service = q.Service
-	case *prepared.Execute, *prepared.ExecuteRemote, *catalog.NodeQuery, *catalog.AddressQuery, *catalog.Services:
-	case *acl.GrantsQuery, *catalog.NodeServices, *health.NodeChecks:
-		r.class = upkeep
-	case *session.Query:
-		r.class = sessions
-	case *kv.Get:
-		r.class, r.object = other, directory(q.Key)
-		if q.Key == "" { // agents read the empty key to probe for a leader
-			r.class = upkeep
-		}
-	default:
-		r.class = other
+	r := Request{Token: o.Token, source: fair.Source(ctx), operation: typeName(q), share: state.QueryShare(q)}
+	if r.share.Class == state.LookupClass && o.Mode == mvcc.Stale {
+		r.share.Class = staleLookups
 	}
 	return r
 }
@@ -77,48 +42,21 @@ func Query(ctx context.Context, o mvcc.ReadOptions, q any) Request {
 // original client even if another agent has forwarded the command.
 func Command(token string, origin mvcc.Origin, cmd any) Request {
 	host := origin.Address[:max(strings.LastIndexByte(origin.Address, ':'), 0)]
-	r := Request{Token: token, class: other, source: origin.Node + " " + host, operation: typeName(cmd)}
-	switch c := cmd.(type) {
-	case *health.Register:
-		r.class = registrations
-		if c.Service != nil {
-			r.service = c.Service.Name
-		} else if len(c.Checks) > 0 {
-			r.service, r.object = c.Checks[0].ServiceName, "checks"
-		}
-	case *shared.Register:
-		r.class = registrations
-		if c.Service != nil {
-			r.service = c.Service.Name
-		}
-	case *shared.Maintain:
-		r.class, r.node, r.instance = deregistrations, c.Row.Node, c.Row.ServiceID
-	case *catalog.Deregister:
-		r.class, r.node, r.instance = deregistrations, c.Node, c.ServiceID
-	case *shared.Deregister:
-		r.class, r.node, r.instance = deregistrations, c.Node, c.ID
-	case *session.Create, *session.Destroy, *znode.Connect, *znode.Close, *etcd.Grant, *etcd.Revoke:
-		r.class = sessions
-	case *kv.Set:
-		r.object = directory(c.Key)
-	case *kv.Write:
-		r.object = directory(c.Op.Key)
-	}
-	return r
+	return Request{Token: token, source: origin.Node + " " + host, operation: typeName(cmd), share: state.CommandShare(cmd)}
 }
 
 // In resolves the names in r against a catalog. It replaces an instance with the name of its
 // service, and drops names that are not in the catalog. Requests for unknown names therefore all
 // use the same share of the rate limit.
 func (r Request) In(t catalog.Table) Request {
-	if r.service != "" && !t.HasInstance(r.service, "") {
-		r.service = ""
+	if r.share.Service != "" && !t.HasInstance(r.share.Service, "") {
+		r.share.Service = ""
 	}
-	if r.instance != "" {
-		if s := t.Instance(r.node, r.instance); s != nil {
-			r.service = s.Name
+	if r.share.Instance != "" {
+		if s := t.Instance(r.share.Node, r.share.Instance); s != nil {
+			r.share.Service = s.Name
 		}
-		r.instance = ""
+		r.share.Instance = ""
 	}
 	return r
 }
@@ -131,17 +69,12 @@ func (r Request) In(t catalog.Table) Request {
 // ignores it if ACLs are disabled. A client agent treats a token as valid once a request with it
 // has succeeded.
 func (r Request) Caller(validToken bool) fair.Caller {
-	subject := r.operation + " " + r.service + " " + r.instance + " " + r.object
+	class := string(cmp.Or(r.share.Class, "other"))
+	subject := r.operation + " " + r.share.Service + " " + r.share.Instance + " " + r.share.Object
 	if validToken {
-		return fair.Of(r.class, "token "+r.Token, r.source, subject)
+		return fair.Of(class, "token "+r.Token, r.source, subject)
 	}
-	return fair.Of(r.class, "unknown", r.source, subject+" "+r.Token)
-}
-
-// directory returns the first segment of a key, which usually names the application.
-func directory(key string) string {
-	first, _, _ := strings.Cut(key, "/")
-	return first
+	return fair.Of(class, "unknown", r.source, subject+" "+r.Token)
 }
 
 func typeName(operation any) string {

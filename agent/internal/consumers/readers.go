@@ -11,9 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/internal/subscription"
 	"github.com/muster-sd/muster/agent/rpc"
-	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/agent/state"
 )
 
 // otherDatacenters is the ID under which [Readers] records all reads from other datacenters. No
@@ -87,40 +85,10 @@ func (o observed) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 		agent = otherDatacenters
 	}
 	return o.Handler.Query(subscription.WithObserver(ctx, func(q any, blocks, begins bool) {
-		servicesOf(q, blocks, func(service string) { o.readers.note(agent, service, begins) })
+		for _, service := range state.ServicesRead(q, blocks) {
+			o.readers.note(agent, service, begins)
+		}
 	}), r, send)
-}
-
-// servicesOf calls the given function for every service whose instances the query q may provide to
-// clients. An empty name means that the query can concern any service. The boolean parameter says
-// whether q is a blocking query.
-func servicesOf(q any, blocks bool, each func(service string)) {
-	switch q := q.(type) {
-	case *health.ServiceQuery:
-		each(q.Service)
-	case *health.ServiceChecks:
-		each(q.Service)
-	case *prepared.ExecuteRemote:
-		each(q.Service.Service)
-	case *prepared.Execute:
-		each("")
-	case *catalog.Instances:
-		if q.Service != "" {
-			each(q.Service)
-		}
-	case *health.StateChecks:
-		// A blocking query of all checks counts as a read of every service. Its client may rely on
-		// an instance list that it read long ago, for any service.
-		if blocks {
-			each("")
-		}
-	case *health.Changes:
-		for _, f := range q.Of {
-			if f.Kind == health.FollowService {
-				each(f.Name)
-			}
-		}
-	}
 }
 
 func (all *Readers) hash(service string) uint32 {

@@ -3,46 +3,15 @@ package consumers
 import (
 	"fmt"
 	"maps"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/health/prepared"
 )
 
 func expectReaders(t *testing.T, all *Readers, service string, want map[string]time.Duration) {
 	t.Helper()
 	if got := all.of(service).Readers; !maps.Equal(got, want) {
 		t.Errorf("%s: got %v, want %v", service, got, want)
-	}
-}
-
-func TestServicesOf(t *testing.T) {
-	for _, c := range []struct {
-		q      any
-		blocks bool
-		want   []string
-	}{
-		{&health.ServiceQuery{Service: "web"}, false, []string{"web"}},
-		{&health.ServiceChecks{Service: "web"}, false, []string{"web"}},
-		{&catalog.Instances{Service: "web"}, false, []string{"web"}},
-		{&prepared.ExecuteRemote{Service: prepared.Service{Service: "web"}}, false, []string{"web"}},
-		{&prepared.Execute{Name: "web"}, false, []string{""}},
-		{&catalog.Instances{}, false, nil},
-		{&catalog.Instances{}, true, nil},
-		{&catalog.Services{}, false, nil},
-		{&catalog.Services{}, true, nil},
-		{&health.StateChecks{}, true, []string{""}},
-		{&health.Changes{Of: []health.Followed{{Kind: health.FollowService, Name: "web"}, {Kind: health.FollowKey, Name: "db"}}}, true, []string{"web"}},
-		{&catalog.Nodes{}, true, nil},
-	} {
-		var got []string
-		if servicesOf(c.q, c.blocks, func(service string) { got = append(got, service) }); !slices.Equal(got, c.want) {
-			t.Errorf("%T, blocks = %t: got %q, want %q", c.q, c.blocks, got, c.want)
-		}
 	}
 }
 

@@ -39,7 +39,7 @@ func (t *table) contents() *savedCache {
 			t.remove(e, errEvicted)
 		}
 		value, o := e.served().value, e.owner
-		if t.maxAge == 0 || e.removed || e.suspect || !e.served().isWorthKeeping() || (!isDiscovery(e.q) && e != o.grants) {
+		if t.maxAge == 0 || e.removed || e.suspect || !e.served().isWorthKeeping() || (!state.IsDiscovery(e.q) && e != o.grants) {
 			continue
 		}
 		s := savedEntry{

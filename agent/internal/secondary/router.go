@@ -97,7 +97,7 @@ func (r *Router) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) *state
 		}
 		return r.reset(ctx)
 	}
-	if changesGlobal(v.ACL, cmd) && !Independent(v.ACL) {
+	if state.ChangesGlobal(v, cmd) && !Independent(v.ACL) {
 		return r.forward(ctx, v.ACL, o, cmd)
 	}
 	if text := r.unsupported(v.ACL, cmd); text != "" && !Independent(v.ACL) {
@@ -121,25 +121,6 @@ func (r *Router) reset(ctx context.Context) *state.Result {
 		return failure(err)
 	}
 	return &state.Result{OK: true}
-}
-
-// changesGlobal reports whether cmd changes a policy, a role or a global token. Such a command must
-// be executed in the primary datacenter.
-func changesGlobal(t *acl.Table, cmd any) bool {
-	switch c := cmd.(type) {
-	case *acl.SetPolicy, *acl.DeletePolicy, *acl.SetRole, *acl.DeleteRole:
-		return true
-	case *acl.SetToken:
-		if c.Create {
-			return !c.Token.Local
-		}
-		return !isLocal(t, c.Token.Accessor)
-	case *acl.DeleteToken:
-		return !isLocal(t, c.Accessor)
-	case *acl.Logout:
-		return !isLocal(t, c.Accessor)
-	}
-	return false
 }
 
 // unsupported returns the reason why a secondary rejects a command, or "".

@@ -9,17 +9,9 @@ import (
 // the server wraps each of its rows in a service entry. It does that for blocking queries, but not
 // in subscriptions, because client agents before 0.7 would not unwrap the rows.
 
-// IsList reports whether the result of q is a list that [Wrap] can convert to service entries.
-func IsList(q any) bool {
-	switch q.(type) {
-	case *health.StateChecks, *health.ServiceChecks, *health.NodeChecks, *catalog.Nodes, *catalog.Instances, *catalog.Services:
-		return true
-	}
-	return false
-}
-
 // Wrap converts a list of checks, nodes, instances or service names to a list with one service
-// entry for each row. It returns any other value unchanged.
+// entry for each row. It returns any other value unchanged. The queries with such results are
+// declared with listDiffs in package state.
 func Wrap(value any) any {
 	switch rows := value.(type) {
 	case []*health.Check:
