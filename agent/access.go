@@ -20,7 +20,6 @@ import (
 	"github.com/muster-sd/muster/agent/tokens"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/dnsserver"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -149,8 +148,6 @@ type dnsLookup struct {
 	store *store.Store
 	token func() string
 }
-
-var _ dnsserver.MemoryLookup = dnsLookup{}
 
 // Read evaluates q with the agent's DNS token.
 func (l dnsLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {

@@ -25,7 +25,7 @@ func (a *Agent) logDrain(ctx context.Context) error {
 					"node", d.Target.Node, "since", time.UnixMilli(d.At).UTC(), "reason", d.Reason)
 			}
 		}
-		if code := mvcc.CodeOf(err); err == nil || code == mvcc.Denied || code == mvcc.Invalid { // servers before 0.7 reject the query as invalid
+		if err == nil || mvcc.CodeOf(err) == mvcc.Denied {
 			break
 		}
 	}

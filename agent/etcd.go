@@ -7,12 +7,11 @@ import (
 
 	"github.com/muster-sd/muster/agent/archive"
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/store"
-	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
 	etcdapi "github.com/muster-sd/muster/api/etcd"
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/imports"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -24,7 +23,7 @@ func serveEtcd(p protocol, local *replica.Store, archives *archive.Archiver) {
 	if len(port.listeners) == 0 {
 		return
 	}
-	backend := etcdBackend{p.store, local.Node, archives, p.servers, p.versions}
+	backend := etcdBackend{p.store, local.Node, archives, p.servers}
 	front := etcdapi.Config{
 		Listeners: port.listeners, Budget: p.budget, Store: backend, Cluster: backend, NodeID: p.members.ID, NodeName: c.NodeName,
 		QuotaBytes: c.Etcd.QuotaBytes, MaxRequestBytes: c.Etcd.MaxRequestBytes, MaxTxnOps: c.Etcd.MaxTxnOps,
@@ -44,7 +43,6 @@ type etcdBackend struct {
 	node     *consensus.Node
 	archives *archive.Archiver
 	servers  func() []protocolServer
-	versions *membership.Versions
 }
 
 func (b etcdBackend) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (*etcd.Result, error) {
@@ -60,13 +58,6 @@ func (b etcdBackend) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (*
 // Detach returns a context in which a write that was already sent continues after the client's call
 // has ended, so that the front end still learns the write's result.
 func (etcdBackend) Detach(ctx context.Context) context.Context { return attempt.Detach(ctx) }
-
-// MayBatch reports whether several writes may be combined into one log entry. That requires that
-// all servers support batches. It is not allowed under a rate limit, because the limit counts log
-// entries, and would count a whole batch as one write.
-func (b etcdBackend) MayBatch() bool {
-	return !b.Limited() && b.versions.MayPropose(state.BatchVersion)
-}
 
 func (b etcdBackend) ApplyBatch(ctx context.Context, o mvcc.WriteOptions, c *etcd.Batch) (*etcd.Batched, error) {
 	result, err := b.ApplyHere(ctx, o, c)

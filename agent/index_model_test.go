@@ -3,6 +3,7 @@ package agent
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -407,20 +408,14 @@ func (m *model) replace() string {
 	}
 	m.archive = now
 	said += strconv.FormatUint(old.Index, 10)
-	index := uint64(0)
-	if old != now {
-		index = max(old.Index, m.b.node.Stats().LastLogIndex) + 1<<16 // higher than any index that a client has seen
-		old = old.Rehome(m.b.machine.View().Cluster(), index)
-	}
 	var b bytes.Buffer
-	if err := state.WriteSnapshot(&b, old); err != nil {
-		m.t.Fatal(err)
-	}
 	var err error
-	if index == 0 {
-		err = m.b.machine.Restore(io.NopCloser(&b))
+	if old == now {
+		err = errors.Join(state.WriteSnapshot(&b, old), m.b.machine.Restore(io.NopCloser(&b)))
 	} else {
-		err = m.b.node.RestoreSnapshot(m.t.Context(), index, 1, &b, int64(b.Len()))
+		err = errors.Join(state.WriteUpload(&b, old.Portable()),
+			m.b.replica.ApplyOwn(m.t.Context(), mvcc.WriteOptions{}, &state.RestorePart{Upload: said, Data: b.Bytes()}),
+			m.b.replica.ApplyOwn(m.t.Context(), mvcc.WriteOptions{}, &state.Restore{Upload: said, Parts: 1}))
 	}
 	if err != nil {
 		m.t.Fatalf("%s: %v", said, err)

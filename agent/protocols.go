@@ -21,7 +21,6 @@ type protocol struct {
 	*process
 	port     *clientPort
 	members  *membership.Members
-	versions *membership.Versions
 	secrets  *secondary.Secrets // nil except in a secondary datacenter
 	store    *store.Store
 	settings func(*config.Config) *config.Protocol

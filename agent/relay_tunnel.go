@@ -62,7 +62,7 @@ func (a *Agent) connectTunnels() {
 
 func dialTunnel(ctx context.Context, dialer rpc.Dialer, protocol byte, id string, timeout time.Duration) (net.Conn, error) {
 	for retries := tunnelRetries; ; retries-- {
-		conn, err := dialer.DialContext(ctx, protocol, id, timeout)
+		conn, err := dialer.Dial(ctx, protocol, id, timeout)
 		if !errors.Is(err, &rpc.Refusal{Status: rpc.StatusBusy}) || retries == 0 || !backoff.Sleep(ctx, tunnelRetryPause) {
 			return conn, err
 		}

@@ -28,7 +28,7 @@ func TestLastKnownLeaderIgnoresNewEntries(t *testing.T) {
 			_, bootstrapErr := node.Bootstrap()
 			err = errors.Join(bootstrapErr, node.WaitLeader(t.Context()))
 			entry, encodeErr := state.Encode(&kv.Set{Key: "key"}, time.Now().UnixMilli(), mvcc.Origin{})
-			_, applyErr := node.Apply(t.Context(), entry)
+			_, applyErr := node.Apply(t.Context(), entry, consensus.ApplyOptions{})
 			if got := lastKnownLeader(new(process), nil, &gossipLayer{machine: machine}, &raftLayer{node: node}, ""); !got.Equal(want) {
 				t.Errorf("got %v, want %v", got, want)
 			}

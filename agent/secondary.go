@@ -50,9 +50,6 @@ func (r aclReplication) Status(ctx context.Context, o mvcc.WriteOptions) (*acl.R
 		return &acl.ReplicationStatus{}, nil
 	}
 	result, err := r.store.Apply(ctx, o, &acl.DescribeReplication{})
-	if mvcc.CodeOf(err) == mvcc.NotUpgraded {
-		return &acl.ReplicationStatus{}, nil // replication starts only when all servers support it
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -41,7 +41,7 @@ func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.S
 	return sharednode.New(sharednode.Config{
 		Node: func() string { return p.reload.running.Load().SharedNode },
 		Self: shared.Member{ID: n.id, Name: c.NodeName}, Address: c.AdvertiseAddr,
-		Own: own, Replica: r, Versions: g.versions, Apply: st.Apply, Call: servers.Call,
+		Own: own, Replica: r, Apply: st.Apply, Call: servers.Call,
 		DNSReads: func(node string) bool {
 			if n.access.rights == nil {
 				return true

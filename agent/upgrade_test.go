@@ -96,43 +96,6 @@ func testNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
 	})
 }
 
-// A snapshot restore during an upgrade must allow for servers of earlier releases, which do not
-// know the commands that restore a snapshot through the Raft log.
-func TestRestoreDuringAnUpgrade(t *testing.T) { agenttest.Virtual(t, testRestoreDuringAnUpgrade) }
-
-func testRestoreDuringAnUpgrade(t *testing.T) {
-	log := &agenttest.Buffer{}
-	// Keep the leader from recording the protocol version, as an older server in the cluster would.
-	needs := state.CommandNeeds()
-	needs[kindOf(t, &state.RecordProtocol{})] = state.Need{Version: state.ProtocolVersion + 1}
-	c := agenttest.StartCluster(t, 3, 0, agenttest.Log(log), agenttest.Needs(needs))
-	if err := c.Followers()[0].ReadsLog(state.RestoreVersion - 1); err != nil {
-		t.Fatal(err)
-	}
-	leader := c.Leader()
-	c.Eventually("the leader knows the version", func() error {
-		if err := leader.ApplyOwn(t.Context(), &state.AbortRestore{}); mvcc.CodeOf(err) != mvcc.NotUpgraded {
-			return fmt.Errorf("a new command returns %v", err)
-		}
-		return nil
-	})
-	leader.Put(t, "/v1/kv/key", "saved")
-	_, backup, err := leader.Do(t.Context(), http.MethodGet, "/v1/snapshot", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	leader.Put(t, "/v1/kv/key", "later")
-	leader.Put(t, "/v1/snapshot", backup)
-	for _, s := range c.Servers {
-		if value, err := integration.ReadKey(t, s, "key", ""); value != "saved" {
-			t.Errorf("%s has %q, %v", s.Name, value, err)
-		}
-	}
-	if !strings.Contains(log.String(), "outside the Raft log") {
-		t.Error("the log does not mention the risk")
-	}
-}
-
 func TestServerThatCannotReadTheLogIsNotAdded(t *testing.T) {
 	agenttest.Virtual(t, testServerThatCannotReadTheLogIsNotAdded)
 }

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -137,45 +136,12 @@ func agentHealthByName(c *call) (any, error) {
 	return c.healthResponse(healthStatusCode(worst), worst, all), nil
 }
 
-// startingLocal is a [Local] that can wait for the first results of its checks. Those results are
-// missing for a moment after the agent starts.
-type startingLocal interface {
-	AwaitChecks(ctx context.Context, id, name string)
-}
-
-// checkedInstances is like [localInstances], but first waits for the check results that are still
+// checkedInstances is like [Local.Instances], but first waits for the check results that are still
 // missing after the agent's start. Otherwise a load balancer would mistake the initial status of a
 // check for a failure.
 func checkedInstances(c *call, id, name string) []health.Entry {
-	if starting, ok := c.h.Local.(startingLocal); ok {
-		starting.AwaitChecks(c.r.Context(), id, name)
-	}
-	return localInstances(c.h.Local, id, name)
-}
-
-// indexedLocal is a [Local] that can look up instances directly. [localInstances] uses it to avoid
-// listing all checks.
-type indexedLocal interface {
-	Instances(id, name string) []health.Entry
-}
-
-// localInstances returns this agent's instance with the given ID. If id is empty, it returns all of
-// the agent's instances with the given service name. Each entry lists the node's checks, followed
-// by the instance's own checks.
-func localInstances(l Local, id, name string) (found []health.Entry) {
-	if indexed, ok := l.(indexedLocal); ok {
-		return indexed.Instances(id, name)
-	}
-	owned := map[string][]*health.Check{}
-	for _, c := range l.Checks() {
-		owned[c.ServiceID] = append(owned[c.ServiceID], c)
-	}
-	for _, s := range l.Services() {
-		if s.ID == id || (id == "" && s.Name == name) {
-			found = append(found, health.Entry{Service: s, Checks: slices.Concat(owned[""], owned[s.ID])})
-		}
-	}
-	return found
+	c.h.Local.AwaitChecks(c.r.Context(), id, name)
+	return c.h.Local.Instances(id, name)
 }
 
 // healthResponse returns the response of an agent health endpoint. The body is value as JSON, or

@@ -102,15 +102,11 @@ func inASCII(encoded string) string {
 	return b.String()
 }
 
-// leaveReporter is implemented by an [Agent] that can say why it has failed to leave.
-type leaveReporter interface{ LeaveError() error }
-
 // leave makes the agent leave the cluster. The response is sent while the agent is still shutting
 // down.
 func leave(c *call) (any, error) {
-	c.h.Agent.Leave()
-	if agent, ok := c.h.Agent.(leaveReporter); ok && agent.LeaveError() != nil {
-		return nil, refuse(http.StatusInternalServerError, "%v", agent.LeaveError())
+	if err := c.h.Agent.Leave(); err != nil {
+		return nil, refuse(http.StatusInternalServerError, "%v", err)
 	}
 	return empty{}, nil
 }

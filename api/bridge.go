@@ -6,7 +6,6 @@ import (
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/bridge"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 const textMissingBridge = "Missing bridge name"
@@ -35,13 +34,7 @@ func setBridge(c *call) (any, error) {
 	if err := d.Check(); err != nil {
 		return nil, badRequest("%v", err)
 	}
-	identified := d.WithZooKeeperIdentity()
-	_, err := c.apply(c.datacenter(), &bridge.Set{Definition: identified})
-	// A leader before release 0.9 rejects a definition with a ZooKeeper identity, so retry without
-	// the identity.
-	if identified != d && mvcc.CodeOf(err) == mvcc.Invalid {
-		_, err = c.apply(c.datacenter(), &bridge.Set{Definition: d})
-	}
+	_, err := c.apply(c.datacenter(), &bridge.Set{Definition: d.WithZooKeeperIdentity()})
 	return true, invalidAs400(err)
 }
 

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 type caRootList struct {
@@ -54,9 +53,7 @@ func caRoots(c *call) (any, error) {
 		return nil, err
 	}
 	root, meta, err := read[*catalog.CARoot](c, o, &catalog.CARootQuery{})
-	// Older servers reject this query as invalid. Treat that like a cluster without a root
-	// certificate.
-	if err != nil && mvcc.CodeOf(err) != mvcc.Invalid {
+	if err != nil {
 		return nil, err
 	}
 	if root == nil {

@@ -13,18 +13,18 @@ import (
 type Doctor interface {
 	// Examine returns the faults of the datacenter in o. It authorizes the token in o, and works
 	// without a leader.
-	Examine(ctx context.Context, o mvcc.ReadOptions) (Diagnosis, error)
+	Examine(ctx context.Context, o mvcc.ReadOptions, e Examination) (Diagnosis, error)
+	// ServiceGauges returns, for each metric about services with problems, the number of affected
+	// services and their names.
+	ServiceGauges() (counts map[string]float64, names map[string][]string)
 }
 
-// selectiveDoctor is a [Doctor] that can omit the findings of the given kinds (see [Finding.Kind]).
-type selectiveDoctor interface {
-	ExamineExcept(ctx context.Context, o mvcc.ReadOptions, kinds []string) (Diagnosis, error)
-}
-
-// sharingDoctor is a [Doctor] that can reuse a recent examination, so that several callers share
-// one result.
-type sharingDoctor interface {
-	ExamineRecent(ctx context.Context, o mvcc.ReadOptions) (Diagnosis, error)
+// Examination holds the options of an examination.
+type Examination struct {
+	// Skip lists the kinds of findings to omit; see [Finding.Kind].
+	Skip []string
+	// Recent allows the result of a recent examination, so that several callers share one result.
+	Recent bool `json:",omitempty"`
 }
 
 // Diagnosis is the result of examining a datacenter for faults.
@@ -37,14 +37,11 @@ type Diagnosis struct {
 	Findings  []Finding
 	Unchecked []Unchecked
 	Notes     []Note `json:",omitempty"`
-	// Causes groups the findings by their cause, with the most harmful cause first. Agents and
-	// servers before release 0.7 omit it.
+	// Causes groups the findings by their cause, with the most harmful cause first.
 	Causes []Cause `json:",omitempty"`
-	// Skipped is the number of omitted findings for each kind that the caller asked to skip. Agents
-	// and servers before release 0.7 skip nothing, and omit this field.
+	// Skipped is the number of omitted findings for each kind that the caller asked to skip.
 	Skipped map[string]int `json:",omitempty"`
-	// Verdict is nil if this agent or the examiner runs a release before 0.8. Those releases also
-	// do not set [Cause.Urgent] or [Finding.Unsynced].
+	// Verdict summarizes the diagnosis for "muster status".
 	Verdict *Assessment `json:",omitempty"`
 }
 
@@ -64,10 +61,8 @@ type Cause struct {
 	Fix, Command string
 	RunOn        string `json:",omitempty"`
 	// Urgent is true unless the cause is Deliberate, or the health overview already shows it.
-	// Release 0.8 sets it for only some warnings.
 	Urgent bool `json:",omitempty"`
-	// Deliberate is true for a warning that can result from an intentional setting. Agents and
-	// servers before release 0.9 omit it.
+	// Deliberate is true for a warning that can result from an intentional setting.
 	Deliberate bool `json:",omitempty"`
 }
 
@@ -91,7 +86,7 @@ type Assessment struct {
 	// AgeSeconds is the time since the agents were examined.
 	AgeSeconds int
 	// Began is when the examination began. RefreshSeconds is the time after which the result may
-	// change. Both are zero in releases before 0.9.
+	// change.
 	Began          time.Time `json:",omitzero"`
 	RefreshSeconds int       `json:",omitempty"`
 	// Warnings counts the causes that are not urgent and that the health overview does not show.
@@ -107,7 +102,6 @@ type Finding struct {
 	// Check is the stable name of the diagnostic check that found the fault.
 	Check string
 	// Kind is the stable name of this type of fault, which callers use to skip such findings.
-	// Agents and servers before release 0.7 omit it.
 	Kind    string `json:",omitempty"`
 	Node    string `json:",omitempty"`
 	Service string `json:",omitempty"`
@@ -133,20 +127,14 @@ func examine(c *call) (any, error) {
 		return nil, err
 	}
 	kinds := strings.FieldsFunc(strings.Join(c.r.URL.Query()["skip"], ","), func(r rune) bool { return r == ',' || r == ' ' })
-	if d, ok := c.h.Doctor.(sharingDoctor); ok && c.has("recent") {
-		if len(kinds) > 0 {
-			return nil, badRequest("The parameters recent and skip cannot be combined")
-		}
-		return d.ExamineRecent(c.r.Context(), o)
+	if c.has("recent") && len(kinds) > 0 {
+		return nil, badRequest("The parameters recent and skip cannot be combined")
 	}
-	if d, ok := c.h.Doctor.(selectiveDoctor); ok && len(kinds) > 0 {
-		out, err := d.ExamineExcept(c.r.Context(), o, kinds)
-		if mvcc.CodeOf(err) == mvcc.Invalid {
-			return nil, badRequest("%v", err)
-		}
-		return out, err
+	out, err := c.h.Doctor.Examine(c.r.Context(), o, Examination{Skip: kinds, Recent: c.has("recent")})
+	if len(kinds) > 0 && mvcc.CodeOf(err) == mvcc.Invalid {
+		return nil, badRequest("%v", err)
 	}
-	return c.h.Doctor.Examine(c.r.Context(), o)
+	return out, err
 }
 
 // countFailure counts an error response in the metrics. It skips a 5xx response to a request that

@@ -16,8 +16,8 @@ import (
 // read counts as absent, so the response does not reveal whether that key exists. Writes and
 // transactions never fall back.
 //
-// Each name is read with an ordinary query, so the fallback needs no ACL rule of its own, and works
-// with servers of older releases. The index of the response covers both names: a blocking query for
+// Each name is read with an ordinary query, so the fallback needs no ACL rule of its own.
+// The index of the response covers both names: a blocking query for
 // "/app" that has fallen back to "app" returns when "app" changes, and also when "/app" is created.
 type keyRead[R any] struct {
 	query func(name string) any

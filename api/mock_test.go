@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -81,6 +82,21 @@ func (m *mockLocal) WatchService(id string) (*catalog.Service, <-chan struct{}) 
 	}
 	return nil, nil
 }
+func (m *mockLocal) Instances(id, name string) (found []health.Entry) {
+	owned := map[string][]*health.Check{}
+	for _, c := range m.Checks() {
+		owned[c.ServiceID] = append(owned[c.ServiceID], c)
+	}
+	for _, s := range m.Services() {
+		if s.ID == id || (id == "" && s.Name == name) {
+			found = append(found, health.Entry{Service: s, Checks: slices.Concat(owned[""], owned[s.ID])})
+		}
+	}
+	return found
+}
+func (m *mockLocal) AwaitChecks(context.Context, string, string) {}
+func (m *mockLocal) RemoveAbandoned(context.Context, mvcc.WriteOptions, *catalog.Service, func(string) error) {
+}
 func (m *mockLocal) Checks() []*health.Check { return m.checks() }
 func (m *mockLocal) Check(id string) *health.Check {
 	for _, c := range m.checks() {
@@ -141,7 +157,7 @@ func (m *mockAgent) Join(_ context.Context, address string, wan bool) error {
 func (m *mockAgent) ForceLeave(_ context.Context, node string, wan, prune bool) error {
 	return m.forceLeave(node, wan, prune)
 }
-func (m *mockAgent) Leave() { m.leave() }
+func (m *mockAgent) Leave() error { m.leave(); return nil }
 func (m *mockAgent) Reload(context.Context) (ReloadReport, error) {
 	return m.reload()
 }
@@ -172,6 +188,9 @@ func (m *mockTelemetry) FollowMetrics(ctx context.Context, give func(Metrics) er
 func (m *mockTelemetry) Monitor(ctx context.Context, level slog.Level, asJSON bool) (<-chan []byte, error) {
 	return m.monitor(ctx, level, asJSON)
 }
+
+func (*mockTelemetry) Update(map[string]float64)             {}
+func (*mockTelemetry) ServiceSeries(string, []string) []byte { return nil }
 
 // here is the metadata of a result from the leader.
 var here = mvcc.Meta{Index: 7, KnownLeader: true}

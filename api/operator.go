@@ -11,13 +11,11 @@ import (
 const raftProtocol = "3"
 
 // requireOperator wraps a handler so that it responds with status 501 if [Deps.Operator] is nil.
-// Otherwise it adds the caller's token to the request's context, and calls the handler.
 func requireOperator(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Operator == nil {
 			return unimplemented(c)
 		}
-		c.passToken()
 		return serve(c)
 	}
 }
@@ -74,7 +72,7 @@ func removePeer(c *call) (any, error) {
 	case p.ID != "" && p.Address != "":
 		return nil, badRequest(textTwoPeers)
 	}
-	err := c.h.Operator.RemovePeer(c.r.Context(), c.datacenter(), p)
+	err := c.h.Operator.RemovePeer(c.r.Context(), c.operation(), p)
 	switch {
 	case err == nil:
 		return empty{}, nil
@@ -89,7 +87,7 @@ func removePeer(c *call) (any, error) {
 // transferLeader makes another server the leader.
 func transferLeader(c *call) (any, error) {
 	id := c.value("id")
-	err := c.h.Operator.TransferLeader(c.r.Context(), c.datacenter(), id)
+	err := c.h.Operator.TransferLeader(c.r.Context(), c.operation(), id)
 	switch {
 	case err == nil:
 		return struct{ Success bool }{true}, nil

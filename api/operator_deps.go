@@ -12,18 +12,18 @@ import (
 // Autopilot configuration.
 //
 // Reads take the datacenter and the consistency mode from their options. Except for Usage, they do
-// not support blocking queries. An empty dc means the agent's own datacenter.
+// not support blocking queries.
 type Operator interface {
 	// RaftConfiguration lists the servers in the Raft configuration. Any server can respond to a
 	// stale read from its own copy of the configuration.
 	RaftConfiguration(ctx context.Context, o mvcc.ReadOptions) (RaftConfiguration, error)
 	// RemovePeer removes one server from the Raft configuration. An error with code [mvcc.Unknown]
 	// means that the configuration has no server with that ID or address.
-	RemovePeer(ctx context.Context, dc string, p PeerName) error
+	RemovePeer(ctx context.Context, o mvcc.WriteOptions, p PeerName) error
 	// TransferLeader transfers leadership to the server with the given ID, or to the most suitable
 	// follower if id is empty. It returns once the transfer is complete. An error with code
 	// [mvcc.Unknown] means that there is no such server.
-	TransferLeader(ctx context.Context, dc, id string) error
+	TransferLeader(ctx context.Context, o mvcc.WriteOptions, id string) error
 	// AutopilotConfig returns the stored Autopilot configuration with its indexes, or the defaults
 	// if no configuration is stored.
 	AutopilotConfig(ctx context.Context, o mvcc.ReadOptions) (AutopilotConfig, error)
@@ -46,10 +46,11 @@ type Snapshots interface {
 	// client as an ordinary error response. With a stale read, any server saves its own state, even
 	// if there is no leader.
 	Save(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error
-	// Restore atomically replaces the state of a datacenter with the snapshot in r. It checks that
-	// dc is known before it reads r. It reads and verifies the whole snapshot before it replaces
-	// anything. An error with code [mvcc.Invalid] means that r is not a snapshot, or is damaged.
-	Restore(ctx context.Context, dc string, r io.Reader) error
+	// Restore atomically replaces the state of the datacenter in w with the snapshot in r. It checks
+	// that the datacenter is known before it reads r. It reads and verifies the whole snapshot before
+	// it replaces anything. An error with code [mvcc.Invalid] means that r is not a snapshot, or is
+	// damaged.
+	Restore(ctx context.Context, w mvcc.WriteOptions, r io.Reader, o RestoreOptions) (RestoreReport, error)
 }
 
 // RaftConfiguration lists the servers that are members of the Raft cluster.

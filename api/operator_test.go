@@ -24,11 +24,11 @@ type mockOperator struct {
 func (m *mockOperator) RaftConfiguration(_ context.Context, o mvcc.ReadOptions) (RaftConfiguration, error) {
 	return m.raft(o)
 }
-func (m *mockOperator) RemovePeer(_ context.Context, dc string, p PeerName) error {
-	return m.remove(dc, p)
+func (m *mockOperator) RemovePeer(_ context.Context, o mvcc.WriteOptions, p PeerName) error {
+	return m.remove(o.Datacenter, p)
 }
-func (m *mockOperator) TransferLeader(_ context.Context, dc, id string) error {
-	return m.transfer(dc, id)
+func (m *mockOperator) TransferLeader(_ context.Context, o mvcc.WriteOptions, id string) error {
+	return m.transfer(o.Datacenter, id)
 }
 func (m *mockOperator) AutopilotConfig(_ context.Context, o mvcc.ReadOptions) (AutopilotConfig, error) {
 	return m.config(o)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/health/verdict"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -27,8 +26,8 @@ type overviewResponse struct {
 	// Held is the number of instances that this agent keeps in its discovery results although the
 	// servers have lost them. See [HeldInstance].
 	Held int `json:",omitempty"`
-	// Restricted is true if ACLs hide part of the datacenter from the caller. Limited is true if
-	// the servers are too old to report causes and changes.
+	// Restricted is true if ACLs hide part of the datacenter from the caller. Limited is always
+	// false.
 	Restricted, Limited bool
 	Servers, Clients    overview.Agents
 	Totals              overview.Totals
@@ -64,21 +63,11 @@ func healthOverview(c *call) (any, error) {
 	}
 	q := &overview.Query{All: c.has("all"), OnlyPassing: c.h.OnlyPassing != nil && c.h.OnlyPassing()}
 	report, meta, err := readDespiteOutage[*overview.Report](c, c.h.Store, o, q)
-	// A query for the present is always valid. If a server rejects it as invalid, the server is too
-	// old to know the query's type.
-	limited := mvcc.CodeOf(err) == mvcc.Invalid && !o.Past.Asked()
-	if mvcc.CodeOf(err) == mvcc.Invalid && !limited {
+	if mvcc.CodeOf(err) == mvcc.Invalid {
 		return nil, badRequest("%s", err.Error()) // the at parameter names a future time
 	}
-	if limited {
-		var summary *health.Summary
-		if summary, meta, err = readDespiteOutage[*health.Summary](c, c.h.Store, o, &health.SummaryQuery{}); err == nil {
-			report = overview.FromSummary(q, summary)
-			report.Restricted = meta.Filtered
-		}
-	}
 	if err != nil {
-		return nil, invalidAs400(err)
+		return nil, err
 	}
 	// For a point-in-time read, leave now at zero. The report then describes the time of the last
 	// write in that past state, instead of the present.
@@ -87,12 +76,11 @@ func healthOverview(c *call) (any, error) {
 		now = time.Now().UnixMilli()
 	}
 	out := newOverviewResponse(report.At(now))
-	out.Datacenter, out.Limited = cmp.Or(c.datacenter(), c.h.Config.Datacenter), limited
+	out.Datacenter = cmp.Or(c.datacenter(), c.h.Config.Datacenter)
 	out.KnownLeader, out.LastContactSeconds = meta.KnownLeader, int(meta.LastContact/time.Second)
-	// Count the agents from gossip if the servers are too old to count them, or if there is no
-	// leader. Without a leader, the catalog still shows failed servers as alive.
-	if (limited || !meta.KnownLeader) && !c.isRemote() && !o.Past.Asked() {
-		out.Servers, out.Clients = c.countMembers(limited || report.Restricted)
+	// Without a leader, the catalog still shows failed servers as alive, so count the agents from gossip.
+	if !meta.KnownLeader && !c.isRemote() && !o.Past.Asked() {
+		out.Servers, out.Clients = c.countMembers(report.Restricted)
 	}
 	held, err := c.heldWhere(func(i HeldInstance) bool { return i.Service != "" })
 	if err != nil {

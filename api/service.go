@@ -121,8 +121,8 @@ func (c *call) hashedService() (*agentServiceShape, <-chan struct{}, error) {
 	if service == nil {
 		return nil, nil, refuse(http.StatusNotFound, "unknown service ID: %s", c.rest)
 	}
-	if changed == nil && c.h.shared != nil && c.has("hash") {
-		changed = c.h.shared.Changed(c.r.Context(), service)
+	if changed == nil && c.h.Shared != nil && c.has("hash") {
+		changed = c.h.Shared.Changed(c.r.Context(), service)
 	}
 	shown := newAgentService(service, c.h.Config.Datacenter)
 	hash := sha256.New()

@@ -114,16 +114,16 @@ func (c *call) storeSession(s session.Session, bound bool) error {
 		_, err := c.apply(c.datacenter(), &session.Create{Session: s})
 		return err
 	}
-	if c.h.shared == nil || c.isRemote() {
+	if c.h.Shared == nil || c.isRemote() {
 		return create(s)
 	}
 	if ttl, _ := time.ParseDuration(s.TTL); bound || ttl <= 0 {
-		if err := c.h.shared.PlaceSession(c.r.Context(), &s); err != nil {
+		if err := c.h.Shared.PlaceSession(c.r.Context(), &s); err != nil {
 			return err
 		}
 		return create(s)
 	}
-	node, err := c.h.shared.SharedNode(c.r.Context())
+	node, err := c.h.Shared.SharedNode(c.r.Context())
 	if err != nil {
 		return err
 	}

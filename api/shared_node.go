@@ -11,10 +11,10 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// sharedLocal is a [Local] that can include the instances of a shared node. A shared node is a
+// SharedLocal extends [Local] to the instances of a shared node. A shared node is a
 // catalog node that several servers, its members, run together for applications that have no local
 // agent.
-type sharedLocal interface {
+type SharedLocal interface {
 	// CatchUp waits until the read methods of Local reflect every change that has been acknowledged
 	// to a client.
 	CatchUp(ctx context.Context) error
@@ -47,23 +47,23 @@ const (
 // It does not wait if the request has ?stale, or reads only instances on this server's own node.
 // Those instances therefore remain readable without a leader.
 func catchUp(c *call) error {
-	if c.route.registry == 0 || c.h.shared == nil || c.has("stale") {
+	if c.route.registry == 0 || c.h.Shared == nil || c.has("stale") {
 		return nil
 	}
 	var found []health.Entry
 	switch c.route.registry {
 	case readsByID:
-		found = localInstances(c.h.Local, c.rest, "")
+		found = c.h.Local.Instances(c.rest, "")
 	case readsByName:
-		found = localInstances(c.h.Local, "", c.rest)
+		found = c.h.Local.Instances("", c.rest)
 	}
 	if len(found) > 0 && !slices.ContainsFunc(found, func(e health.Entry) bool { return e.Service.Node != c.h.Config.NodeName }) {
 		return nil
 	}
-	return c.h.shared.CatchUp(c.r.Context())
+	return c.h.Shared.CatchUp(c.r.Context())
 }
 
-// sharedNode is the JSON form of a shared node (see [sharedLocal]).
+// sharedNode is the JSON form of a shared node (see [SharedLocal]).
 type sharedNode struct {
 	Name      string
 	Members   []string

@@ -2,7 +2,6 @@ package api
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -13,13 +12,11 @@ import (
 )
 
 // requireSnapshots wraps a handler so that it responds with status 501 if [Deps.Snapshots] is nil.
-// Otherwise it adds the caller's token to the request's context, and calls the handler.
 func requireSnapshots(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Snapshots == nil {
 			return unimplemented(c)
 		}
-		c.passToken()
 		return serve(c)
 	}
 }
@@ -61,13 +58,14 @@ type RestoreOptions struct {
 	// ReviveTokens also restores the ACL tokens that the cluster has deleted since it saved the
 	// snapshot. By default, a restore omits them.
 	ReviveTokens bool
+	// DryRun returns the report or the error of the restore, but changes nothing.
+	DryRun bool
 }
 
 // RestoreReport is the response to a restore with ?report, and to a dry run.
 type RestoreReport struct {
 	// RegistrationsKept reports whether the restore keeps the current instances of agents and
-	// shared nodes. It is false with DiscardRegistrations, and while any server runs a release
-	// before 0.6.
+	// shared nodes. It is false with DiscardRegistrations.
 	RegistrationsKept bool
 	// Kept is the number of current instances of agents and shared nodes. Critical and Omitted
 	// count instances that were deregistered after the snapshot was taken. The Critical instances
@@ -78,7 +76,7 @@ type RestoreReport struct {
 	UndoneTokenCount int
 	UndoneTokens     []UndoneToken `json:",omitempty"`
 	// RevivedTokenCount is the number of deleted, unexpired ACL tokens that the restore brings
-	// back. RevivedTokens may list only some of those tokens. A leader of release 0.6 reports none.
+	// back. RevivedTokens may list only some of those tokens.
 	RevivedTokenCount int
 	RevivedTokens     []UndoneToken `json:",omitempty"`
 	// OmittedTokenCount is the number of the snapshot's unexpired ACL tokens that the restore omits,
@@ -96,17 +94,6 @@ type UndoneToken struct {
 	AccessorID, Description string
 	// Node and Service are the names in the token's first node identity and first service identity.
 	Node, Service string `json:",omitempty"`
-}
-
-// reportingRestorer is an optional extension of [Snapshots] that accepts [RestoreOptions] and
-// returns a [RestoreReport].
-type reportingRestorer interface {
-	RestoreWith(ctx context.Context, dc string, r io.Reader, o RestoreOptions) (RestoreReport, error)
-}
-
-// dryRunner is an optional extension of [Snapshots] that reports the effect of a restore without making it.
-type dryRunner interface {
-	DryRun(ctx context.Context, dc string, r io.Reader, o RestoreOptions) (RestoreReport, error)
 }
 
 // readRestore parses the options of a restore request, and returns a reader for the snapshot in the
@@ -130,18 +117,14 @@ func (c *call) readRestore() (*upload, RestoreOptions, error) {
 	return in, RestoreOptions{DiscardStores: stores, DiscardRegistrations: registrations, ReviveTokens: revive}, nil
 }
 
-// dryRunRestore reports what a restore would do. A dry run has its own route instead of a
-// parameter, because an older agent would ignore the parameter and really restore the snapshot.
+// dryRunRestore reports what a restore would do.
 func dryRunRestore(c *call) (any, error) {
-	s, ok := c.h.Snapshots.(dryRunner)
-	if !ok {
-		return unimplemented(c)
-	}
 	in, options, err := c.readRestore()
 	if err != nil {
 		return nil, err
 	}
-	report, err := s.DryRun(c.r.Context(), c.datacenter(), in, options)
+	options.DryRun = true
+	report, err := c.h.Snapshots.Restore(c.r.Context(), c.operation(), in, options)
 	if err != nil {
 		return nil, in.explain(err)
 	}
@@ -157,12 +140,7 @@ func restoreSnapshot(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var report RestoreReport
-	if s, ok := c.h.Snapshots.(reportingRestorer); ok {
-		report, err = s.RestoreWith(c.r.Context(), c.datacenter(), in, options)
-	} else {
-		err = c.h.Snapshots.Restore(c.r.Context(), c.datacenter(), in)
-	}
+	report, err := c.h.Snapshots.Restore(c.r.Context(), c.operation(), in, options)
 	switch {
 	case err != nil:
 		return nil, in.explain(err)

@@ -25,12 +25,11 @@ type mockSnapshots struct {
 func (m *mockSnapshots) Save(_ context.Context, o mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error {
 	return m.save(o, begin)
 }
-func (m *mockSnapshots) Restore(_ context.Context, dc string, r io.Reader) error {
-	return m.restore(dc, r)
-}
-
-func (m *mockSnapshots) DryRun(context.Context, string, io.Reader, RestoreOptions) (RestoreReport, error) {
-	return RestoreReport{}, nil
+func (m *mockSnapshots) Restore(_ context.Context, w mvcc.WriteOptions, r io.Reader, o RestoreOptions) (RestoreReport, error) {
+	if o.DryRun {
+		return RestoreReport{}, nil
+	}
+	return RestoreReport{}, m.restore(w.Datacenter, r)
 }
 
 func TestSaveSnapshot(t *testing.T) {

@@ -45,8 +45,7 @@ func newPreviewedPolicy(old, next *health.TrafficPolicy) previewedPolicy {
 }
 
 // previewTraffic returns the effect that an edit of a traffic policy would have, without storing
-// the edit. It uses only queries that servers of earlier releases support, so it works during an
-// upgrade.
+// the edit.
 func previewTraffic(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingService)

@@ -13,12 +13,11 @@ func (c *call) judgeOverview(o mvcc.ReadOptions, r *overviewResponse) *verdict.V
 	for _, gone := range r.Removed {
 		e.Removed = append(e.Removed, verdict.Removal{Service: gone.Service, Failed: gone.Failed})
 	}
-	doctor, ok := c.h.Doctor.(sharingDoctor)
-	if !ok || o.Past.Asked() {
+	if c.h.Doctor == nil || o.Past.Asked() {
 		e.NotExamined = "that is possible only for the present"
 		return verdict.Judge(&e)
 	}
-	switch d, err := doctor.ExamineRecent(c.r.Context(), mvcc.ReadOptions{Token: o.Token, Datacenter: o.Datacenter}); {
+	switch d, err := c.h.Doctor.Examine(c.r.Context(), mvcc.ReadOptions{Token: o.Token, Datacenter: o.Datacenter}, Examination{Recent: true}); {
 	case mvcc.CodeOf(err) == mvcc.Denied:
 		e.NotExamined = "that requires operator:read"
 	case err != nil:

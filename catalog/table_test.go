@@ -124,7 +124,7 @@ func read(t catalog.Table, query string, w *mvcc.Watch) (string, uint64) {
 		}
 		return text, index
 	case "address":
-		o, index := t.Address(&catalog.AddressQuery{Address: name}, w)
+		o, index := addressOwner(t, &catalog.AddressQuery{Address: name}, w)
 		switch {
 		case o == nil:
 			return "none", index
@@ -221,7 +221,7 @@ func TestEmptyAnswers(t *testing.T) {
 	}
 	_, e := table.Node(&catalog.NodeQuery{Name: "n"}, nil)
 	_, f := table.NodeServices(&catalog.NodeServices{Node: "abc"}, nil)
-	_, g := table.Address(&catalog.AddressQuery{Address: "10.0.0.1"}, nil)
+	_, g := addressOwner(table, &catalog.AddressQuery{Address: "10.0.0.1"}, nil)
 	if got := []uint64{a, b, c, d, e, f, g}; !slices.Equal(got, []uint64{1, 1, 1, 1, 1, 1, 1}) {
 		t.Errorf("indexes of an empty table are %v", got)
 	}
@@ -504,4 +504,14 @@ func TestLoadOfForeignRows(t *testing.T) {
 			t.Errorf("a row of type %T was taken for one of this package's", row)
 		}
 	}
+}
+
+// addressOwner returns the first owner that
+// [Table.AddressOwners] yields, or nil.
+func addressOwner(t catalog.Table, q *catalog.AddressQuery, w *mvcc.Watch) (*catalog.AddressOwner, uint64) {
+	owners, index := t.AddressOwners(q, w)
+	for owner := range owners {
+		return owner, index
+	}
+	return nil, index
 }

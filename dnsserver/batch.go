@@ -20,7 +20,7 @@ import (
 // Three rules keep the reading goroutine from blocking, even in code that is added later:
 //
 //   - It tries only the kinds of name that [query.suitsBatch] lists.
-//   - [read] uses only [MemoryLookup], which has no context to wait on.
+//   - [read] uses only [Lookup.TryRead], which has no context to wait on.
 //   - Any other wait on the query's context ends at once, and postpones the query.
 //
 // The work that is done before a query is postponed must have no lasting effect, such as

@@ -58,6 +58,10 @@ func (f fakeLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, m
 	return nil, meta, fmt.Errorf("no test answers a %T", q)
 }
 
+func (fakeLookup) TryRead(mvcc.ReadOptions, any) (any, mvcc.Meta, bool) {
+	return nil, mvcc.Meta{}, false
+}
+
 // lookupIn returns a Lookup that searches lists of instances and nodes.
 func lookupIn(entries []health.Entry, nodes ...*catalog.Node) fakeLookup {
 	for _, e := range entries {

@@ -17,6 +17,10 @@ import (
 // lookup of the node "cold" gets no response.
 type outageLookup struct{ node, service mvcc.Meta }
 
+func (outageLookup) TryRead(mvcc.ReadOptions, any) (any, mvcc.Meta, bool) {
+	return nil, mvcc.Meta{}, false
+}
+
 func (l outageLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	node, meta := &catalog.Node{Name: "n", Address: "10.0.0.1"}, l.service
 	if q, ok := q.(*catalog.NodeQuery); ok {

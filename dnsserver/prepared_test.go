@@ -22,7 +22,7 @@ func TestPreparedQueries(t *testing.T) {
 	web := []health.Entry{instance(a, catalog.Service{Name: "web", Port: 80}), instance(b, catalog.Service{Name: "web", Port: 81}, health.Critical)}
 	self := instance(a, catalog.Service{Name: "web", Address: "self.query.consul"})
 	s := newServer(t, fakeLookup{prepared: func(e *prepared.Execute) *prepared.Found {
-		found := &prepared.Found{Service: "Web", Entries: web}
+		found := &prepared.Found{Service: "Web", Entries: web, Ignored: []string{web[1].Checks[0].ID}}
 		switch e.Name {
 		case "web":
 		case "with.dots":

@@ -107,6 +107,10 @@ func (l *sharedLookup) Read(context.Context, mvcc.ReadOptions, any) (any, mvcc.M
 	return l.entries, mvcc.Meta{}, nil
 }
 
+func (*sharedLookup) TryRead(mvcc.ReadOptions, any) (any, mvcc.Meta, bool) {
+	return nil, mvcc.Meta{}, false
+}
+
 func TestPlansFollowTheEntries(t *testing.T) {
 	lookup := new(sharedLookup)
 	s := newServer(t, lookup)

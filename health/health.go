@@ -145,22 +145,6 @@ type Entry struct {
 // Published returns the addresses under which discovery publishes the instance.
 func (e *Entry) Published() catalog.Published { return e.Service.Published(e.Node) }
 
-// Addresses returns the instance's main address, its IPv4 address and its IPv6 address. Each is
-// empty if the instance has none.
-//
-// Deprecated: Use [Entry.Published].
-func (e *Entry) Addresses() [3]string {
-	p := e.Published()
-	all := [3]string{p.Main}
-	if p.IPv4.IsValid() {
-		all[1] = p.IPv4.String()
-	}
-	if p.IPv6.IsValid() {
-		all[2] = p.IPv6.String()
-	}
-	return all
-}
-
 // Worst returns the worst status of the entry's checks. It ignores unknown statuses, so the
 // result [Passing] does not mean that all checks pass. That must not change, because the result
 // decides the effect of a [SetDrain] command in the Raft log.

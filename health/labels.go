@@ -58,8 +58,7 @@ func hasTagPrefix(tag, prefix string) bool {
 
 // label writes each entry's weight to the metadata key and tag that the policy names, if any. It
 // writes the smallest integers that give the right shares, while the entries' own weights stay at
-// the large scale that DNS needs. Older client agents pass these labels on unchanged, and newer
-// ones compute them again for each caller.
+// the large scale that DNS needs. Client agents compute the labels again for each caller.
 func (p *TrafficPolicy) label(entries []Entry, c Caller) []Entry {
 	if !p.HasLabels() {
 		return entries

@@ -55,8 +55,7 @@ func groupsOf(shares []Share) []*group {
 // select an instance by [catalog.Weights] themselves. It returns entries with those weights, and
 // does not modify its argument. It ignores the caller's zone.
 //
-// The weights use the large range of SRV records. Agents send and cache results at that scale, as
-// release 0.5 also does.
+// The weights use the large range of SRV records. Agents send and cache results at that scale.
 func Reweigh(entries []Entry, c Caller) []Entry {
 	if !hasGroups(entries) {
 		return entries

@@ -14,11 +14,9 @@ type ServiceQuery struct {
 type NodeChecks struct {
 	Node string `codec:"Node"`
 	// Drains adds the checks of [TypeDrain] to the result. Anti-entropy sync and alias checks must
-	// leave it unset, because they would mistake those checks for real ones. Older agents never set
-	// it, so their lists of a node's checks lack the drain checks.
+	// leave it unset, because they would mistake those checks for real ones.
 	Drains bool `codec:"Drains,omitempty"`
 	// ServiceID, if it is set, selects only the checks of that instance and the node-level checks.
-	// Servers before 0.5 ignore it.
 	ServiceID string `codec:"ServiceID,omitempty"`
 }
 

@@ -36,15 +36,14 @@ type ServiceSummary struct {
 	// WithDrain is the number of drained instances that a [Drain] covers. The other drained
 	// instances are drained by the service's policy.
 	WithDrain int `codec:"WithDrain,omitempty"`
-	// DrainedCritical counts the drained instances that are also critical. Servers before 0.7 omit it.
+	// DrainedCritical counts the drained instances that are also critical.
 	DrainedCritical int `codec:"DrainedCritical,omitempty"`
 	// Canaries counts the instances for which [Entry.Canary] is true.
 	Canaries int `codec:"Canaries,omitempty"`
 }
 
 // Available returns the number of instances that are neither critical nor drained. [Distribute]
-// sends traffic to these instances, and to others only if the service fails open. If the summary
-// comes from a server before 0.7, the number can be too low.
+// sends traffic to these instances, and to others only if the service fails open.
 func (s *ServiceSummary) Available() int { return s.Counts.available(s.Drained - s.DrainedCritical) }
 
 // NodeSummary describes the health of a node. Status is the worst status of its node-level checks,
@@ -55,7 +54,7 @@ type NodeSummary struct {
 	Status  Status `codec:"Status"`
 	Counts  Counts `codec:"Counts"`
 	// Drained is the number of drained instances on the node, and DrainedCritical is how many of
-	// those are also critical. Servers before 0.7 omit both.
+	// those are also critical.
 	Drained         int `codec:"Drained,omitempty"`
 	DrainedCritical int `codec:"DrainedCritical,omitempty"`
 }
@@ -66,13 +65,6 @@ func (n *NodeSummary) Available() int { return n.Counts.available(n.Drained - n.
 // SummaryIndex returns the Raft index of the last change to anything that a [Summary] shows.
 func (t Table) SummaryIndex(c catalog.Table, w *mvcc.Watch) uint64 {
 	return max(t.Index(w), c.NodesIndex(w), t.mark(markTraffic, w))
-}
-
-// Summary returns the result of a [SummaryQuery], limited to the nodes and services for which
-// seesNode and seesService return true. It reads every instance. To avoid that cost, keep a [Tally]
-// and call [Table.Summarize].
-func (t Table) Summary(c catalog.Table, seesNode, seesService func(name string) bool, w *mvcc.Watch) (*Summary, uint64) {
-	return t.Summarize(c, t.Tally(c, nil), seesNode, seesService), t.SummaryIndex(c, w)
 }
 
 // Summarize builds a summary from a tally, which must have been computed from t and c. seesNode and

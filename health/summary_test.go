@@ -46,7 +46,8 @@ func TestSummary(t *testing.T) {
 		{"without a node", nil, but("n1"), all, "web[] 2/0/0, n10=passing 1/0/0, N2=passing 1/0/0"},
 		{"without a service", nil, all, but("web"), "db[] 1/0/0, n1=passing 1/0/0, n10=passing 0/0/0, N2=passing 0/0/0"},
 	} {
-		got, _ := after(c.checks...).Summary(services(), c.nodes, c.servicesSeen, nil)
+		checks := after(c.checks...)
+		got := checks.Summarize(services(), checks.Tally(services(), nil), c.nodes, c.servicesSeen)
 		if summary(got) != c.want {
 			t.Errorf("%s: got  %s\nwant %s", c.what, summary(got), c.want)
 		}

@@ -127,11 +127,8 @@ type SetTrafficPolicy struct {
 	// ModifyIndex. Zero means that the policy must not exist.
 	CAS *uint64 `codec:"CAS"`
 	// ClearWeightMeta and ClearWeightTag remove the stored WeightMeta and WeightTag. Without these
-	// flags, an empty field in Policy keeps the stored value, because releases before 0.6 do not
-	// know those fields and always omit them.
-	//
-	// Servers before 0.6 can safely ignore the flags, because no policy can have labels while such
-	// a server is in the cluster.
+	// flags, an empty field in Policy keeps the stored value, because log entries of releases
+	// before 0.6 always omit those fields.
 	ClearWeightMeta bool `codec:"ClearWeightMeta,omitempty"`
 	ClearWeightTag  bool `codec:"ClearWeightTag,omitempty"`
 }

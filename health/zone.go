@@ -114,32 +114,3 @@ type ZoneSplit struct {
 	// Otherwise it is nil.
 	Unzoned *Entry
 }
-
-// PreferZone applies zone preference to candidates whose weights are already decided. It performs
-// none of the other steps of [Distribute]. It reorders c and, if some traffic goes to other zones,
-// changes the weights in c.
-func PreferZone(c []Candidate, zone string) ZoneSplit {
-	var shares []*Share
-	for _, x := range c {
-		if x.Weight > 0 {
-			shares = append(shares, &Share{Entry: x.Entry, Weight: x.Weight})
-		}
-	}
-	z := preferZone(shares, zone)
-	if z.kept == 0 {
-		return ZoneSplit{Preferred: c, Unzoned: z.unzoned}
-	}
-	n, largest := 0, 0.0
-	for i, x := range c {
-		if factor := z.factors[x.Entry.Zone()]; factor > 0 {
-			c[n], c[i], largest = x, c[n], max(largest, float64(x.Weight)*factor)
-			n++
-		}
-	}
-	for i, x := range c[:n] {
-		if z.kept < 1 && x.Weight > 0 {
-			c[i].Weight = scaled(float64(x.Weight) * z.factors[x.Entry.Zone()] / largest)
-		}
-	}
-	return ZoneSplit{Preferred: c[:n], Standby: c[n:], Kept: z.kept}
-}

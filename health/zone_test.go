@@ -3,6 +3,7 @@ package health_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -10,31 +11,26 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// zoned returns a candidate for each ZONE:WEIGHT pair in a layout such as "a:2 b:1". overload is
-// their MaxOverloadPercent.
-func zoned(layout string, overload int) []health.Candidate {
-	var out []health.Candidate
+// sharesIn returns the share of the traffic from the zone caller that each instance gets, by its ID.
+// layout has a ZONE:WEIGHT pair for each instance, such as "a:2 b:1". overload is their
+// MaxOverloadPercent.
+func sharesIn(layout string, overload int, caller string) map[string]float64 {
+	var entries []health.Entry
 	for i, field := range strings.Fields(layout) {
 		zone, number, _ := strings.Cut(field, ":")
-		e := &health.Entry{Node: &catalog.Node{}, Service: &catalog.Service{ID: fmt.Sprint(i)}, MaxOverloadPercent: overload}
+		e := health.Entry{Node: &catalog.Node{}, Service: &catalog.Service{ID: fmt.Sprint(i)}, MaxOverloadPercent: overload}
 		if e.Service.Locality = (&catalog.Locality{Zone: zone}); i%2 == 1 { // the node's zone applies too
 			e.Node.Locality, e.Service.Locality = e.Service.Locality, nil
 		}
-		c := health.Candidate{Entry: e}
-		fmt.Sscan(number, &c.Weight)
-		out = append(out, c)
+		fmt.Sscan(number, &e.Service.Weights.Passing)
+		entries = append(entries, e)
 	}
-	return out
-}
-
-// sharesOf returns the share of each candidate by its ID.
-func sharesOf(c []health.Candidate) map[string]float64 {
-	total, shares := 0, map[string]float64{}
-	for _, x := range c {
-		total += x.Weight
+	total, shares, first := 0, map[string]float64{}, health.Distribute(entries, health.Caller{Zone: caller}).First()
+	for _, s := range first {
+		total += s.Weight
 	}
-	for _, x := range c {
-		shares[x.Entry.Service.ID] = float64(x.Weight) / float64(total)
+	for _, s := range first {
+		shares[s.Entry.Service.ID] = float64(s.Weight) / float64(total)
 	}
 	return shares
 }
@@ -50,21 +46,15 @@ func TestPreferZone(t *testing.T) {
 		{"a:95 b:5", "b", 50, "85 15"},
 		{"a:95 b:5", "a", 50, "100 -"},
 		{"a:5 a:3 b:1 c:3", "b", 20, "44 26 30 -"},
-		{"a:1 b:3 b:1 b:0", "b", 50, "- 75 25 0"},
+		{"a:1 b:3 b:1", "b", 50, "- 75 25"},
 		{"a:1 b:1", "b", 0, "50 50"},
 		{"a:1 b:1", "", 50, "50 50"},
 		{"a:1 b:1", "c", 50, "50 50"},
-		{"a:1 b:0", "b", 50, "100 0"},
 		{"a:1 b:1 :2", "b", 50, "25 25 50"},
 	} {
-		c := zoned(tt.layout, tt.overload)
-		split := health.PreferZone(c, tt.caller)
-		shares, got := sharesOf(split.Preferred), make([]string, len(c))
-		for id, share := range shares {
+		got := slices.Repeat([]string{"-"}, len(strings.Fields(tt.layout)))
+		for id, share := range sharesIn(tt.layout, tt.overload, tt.caller) {
 			got[id[0]-'0'] = fmt.Sprintf("%.0f", 100*share)
-		}
-		for _, x := range split.Standby {
-			got[x.Entry.Service.ID[0]-'0'] = "-"
 		}
 		if text := strings.Join(got, " "); text != tt.want {
 			t.Errorf("%s from %q: got %s, want %s", tt.layout, tt.caller, text, tt.want)
@@ -84,11 +74,11 @@ func TestPreferZoneLimitsOverload(t *testing.T) {
 		}
 		load := map[string]float64{}
 		for caller := range zones {
-			for id, share := range sharesOf(health.PreferZone(zoned(layout, overload), caller).Preferred) {
+			for id, share := range sharesIn(layout, overload, caller) {
 				load[id] += share / float64(len(zones))
 			}
 		}
-		for id, fair := range sharesOf(zoned(layout, 0)) {
+		for id, fair := range sharesIn(layout, 0, "") {
 			if load[id] > fair*(1+float64(overload)/100)+1e-4 {
 				t.Fatalf("%s with %d%%: instance %s gets %f, and its share is %f", layout, overload, id, load[id], fair)
 			}

@@ -81,7 +81,7 @@ func TestClient(t *testing.T) {
 				from.err = c.err
 			}
 			again := &servers{err: lost} // a denied token is looked up a second time
-			a := Client("n1", func() string { return "recovery" }, again, from, c.down, time.Now)
+			a := Client(nil, "n1", func() string { return "recovery" }, again, from, c.down, time.Now)
 			asker, err := a.Asker(t.Context(), c.token)
 			got := refused
 			switch {
@@ -102,7 +102,7 @@ func TestClient(t *testing.T) {
 		})
 	}
 	from := &servers{tokens: known, meta: leader}
-	a := Client("n1", func() string { return "" }, from, from, Down{}, time.Now)
+	a := Client(nil, "n1", func() string { return "" }, from, from, Down{}, time.Now)
 	if _, err := a.Asker(t.Context(), ""); mvcc.CodeOf(err) != mvcc.Denied {
 		t.Errorf("no token is the recovery token: %v", err)
 	}
@@ -195,7 +195,7 @@ func TestOnlyTheLeaderDeniesAnUnknownToken(t *testing.T) {
 			"expired":     {"expired", behind, slowLeader{}, mvcc.Denied},
 			"down policy": {"new", &servers{err: &mvcc.Error{Code: mvcc.NoLeader}}, slowLeader{}, mvcc.Denied},
 		} {
-			_, err := Client("n1", func() string { return "" }, c.leader, c.local, Down{Policy: "deny"}, time.Now).Asker(t.Context(), c.token)
+			_, err := Client(nil, "n1", func() string { return "" }, c.leader, c.local, Down{Policy: "deny"}, time.Now).Asker(t.Context(), c.token)
 			if mvcc.CodeOf(err) != c.want || !errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) || c.want != mvcc.Denied && strings.Contains(err.Error(), "ACL not found") {
 				t.Errorf("%s: got code %d, want %d: %v", name, mvcc.CodeOf(err), c.want, err)
 			}
@@ -221,7 +221,7 @@ func (d distant) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 func TestDistantLeaderResolvesANewToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := distant{&servers{tokens: map[string]*acl.Granted{"new": {Accessor: "n"}}}, 1200 * time.Millisecond}
-		a := Client("n1", func() string { return "" }, leader, &servers{}, Down{Policy: "deny"}, time.Now)
+		a := Client(nil, "n1", func() string { return "" }, leader, &servers{}, Down{Policy: "deny"}, time.Now)
 		a.RoundTrip = func() time.Duration { return leader.roundTrip }
 		if _, err := a.Asker(t.Context(), "new"); err != nil {
 			t.Error(err)

@@ -31,13 +31,9 @@ type Down struct {
 
 // Client returns the Access of a client agent, which gets the permissions of tokens from its
 // servers. kept must be a cache that keeps the results of stale reads up to date, and reports their
-// age while no server can be reached. store is used for lookups at the leader.
-func Client(node string, recovery func() string, store, kept Reader, down Down, now func() time.Time) *Access {
-	return PooledClient(nil, node, recovery, store, kept, down, now)
-}
-
-// PooledClient is like [Client], but charges the memory of the compiled permissions to pool.
-func PooledClient(pool *cache.Pool, node string, recovery func() string, store, kept Reader, down Down, now func() time.Time) *Access {
+// age while no server can be reached. store is used for lookups at the leader. The memory of the
+// compiled permissions is charged to pool, which may be nil.
+func Client(pool *cache.Pool, node string, recovery func() string, store, kept Reader, down Down, now func() time.Time) *Access {
 	c := client{kept, down, now, cache.New[*acl.Granted, *acl.Asker](maxAskers, maxAskerBytes).Join(pool)}
 	return newAccess(node, recovery, store, c)
 }

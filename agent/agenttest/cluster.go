@@ -64,7 +64,9 @@ func Needs(n state.Needs) Option { return func(s *settings) { s.needs = n } }
 
 // Rights replaces the agents' ACL checks with r, which then decides what each token may read and
 // write.
-func Rights(r replica.Rights) Option { return func(s *settings) { s.rights = r } }
+func Rights(r replica.Rights) Option {
+	return func(s *settings) { s.rights = replica.Basic{Rights: r} }
+}
 
 // Cluster is a group of agents in this process, on a network that the test can partition. Servers
 // are named s1, s2, …, and client agents c1, c2, ….

@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -38,6 +39,9 @@ func (twoServers) Servers() []gossip.Member {
 }
 
 func (twoServers) RTT(string) (time.Duration, bool) { return 0, false }
+
+func (twoServers) Leaving() bool       { return false }
+func (twoServers) Expects(string) bool { return false }
 
 // perServer is a fake RPC client whose responses come from the test's query function.
 type perServer struct {
@@ -129,16 +133,16 @@ func TestRestoreBeginsOnce(t *testing.T) {
 		restores int
 	}{
 		{"nothing is wrong", 0, nil, 0, 1},
-		{"the leader breaks off what is sent", peer.Upload, broken, 0, 1},
-		{"it stops while it is sent", peer.Upload, &mvcc.Error{Code: mvcc.ShuttingDown}, 0, 1},
-		{"it does not lead any more", peer.Upload, &mvcc.Error{Code: mvcc.NoLeader}, 0, 1},
-		{"it refuses what is sent", peer.Upload, &mvcc.Error{Code: mvcc.TooLarge}, mvcc.TooLarge, 0},
-		{"it leads no more when it has all", peer.Restore, &mvcc.Error{Code: mvcc.NoLeader}, 0, 2},
-		{"it was started anew", peer.Restore, errNoUpload, 0, 2},
-		{"it stops while it restores", peer.Restore, &mvcc.Error{Code: mvcc.ShuttingDown}, mvcc.Timeout, 1},
-		{"it is lost while it restores", peer.Restore, broken, mvcc.Timeout, 1},
-		{"it does not know whether it restored", peer.Restore, &mvcc.Error{Code: mvcc.Timeout}, mvcc.Timeout, 1},
-		{"it finds it wrong", peer.Restore, &mvcc.Error{Code: mvcc.Invalid}, mvcc.Invalid, 1},
+		{"the leader breaks off what is sent", method.Upload.Number, broken, 0, 1},
+		{"it stops while it is sent", method.Upload.Number, &mvcc.Error{Code: mvcc.ShuttingDown}, 0, 1},
+		{"it does not lead any more", method.Upload.Number, &mvcc.Error{Code: mvcc.NoLeader}, 0, 1},
+		{"it refuses what is sent", method.Upload.Number, &mvcc.Error{Code: mvcc.TooLarge}, mvcc.TooLarge, 0},
+		{"it leads no more when it has all", method.Restore.Number, &mvcc.Error{Code: mvcc.NoLeader}, 0, 2},
+		{"it was started anew", method.Restore.Number, errNoUpload, 0, 2},
+		{"it stops while it restores", method.Restore.Number, &mvcc.Error{Code: mvcc.ShuttingDown}, mvcc.Timeout, 1},
+		{"it is lost while it restores", method.Restore.Number, broken, mvcc.Timeout, 1},
+		{"it does not know whether it restored", method.Restore.Number, &mvcc.Error{Code: mvcc.Timeout}, mvcc.Timeout, 1},
+		{"it finds it wrong", method.Restore.Number, &mvcc.Error{Code: mvcc.Invalid}, mvcc.Invalid, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -148,17 +152,17 @@ func TestRestoreBeginsOnce(t *testing.T) {
 				a := newClient(func(_ context.Context, to string, query []byte, each func(rpc.Reply) error) error {
 					if query[0] == c.call && !failed {
 						failed, leader = true, "b"
-						if c.call == peer.Restore {
+						if c.call == method.Restore.Number {
 							restores++
 						}
 						return c.err
 					}
 					switch query[0] {
-					case peer.Stats:
+					case method.Stats.Number:
 						return each(rpc.Reply{Body: []byte(`{"Leader":"` + leader + `"}`)})
-					case peer.Upload:
+					case method.Upload.Number:
 						sent[to+string(query[1:1+uploadIDLength])] += len(query) - 1 - uploadIDLength
-					case peer.Restore:
+					case method.Restore.Number:
 						restores++
 						if to != leader || sent[to+string(query[1:])] != len(content) {
 							t.Errorf("%s restores %d bytes", to, sent[to+string(query[1:])])
@@ -183,21 +187,6 @@ func TestRestoreBeginsOnce(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-func TestDryRunUploadsNothingToAnOlderLeader(t *testing.T) {
-	a := newClient(func(_ context.Context, _ string, query []byte, each func(rpc.Reply) error) error {
-		switch query[0] {
-		case peer.Stats:
-			return each(rpc.Reply{Body: []byte(`{"Leader":"a"}`)})
-		case peer.Upload, peer.Restore:
-			t.Errorf("the leader got RPC %#x", query[0])
-		}
-		return &mvcc.Error{Code: mvcc.Invalid, Text: "needs a newer Muster"}
-	})
-	if _, err := a.restoreOnLeader(t.Context(), spooled{}, request{dryRun: true}); mvcc.CodeOf(err) != mvcc.Invalid {
-		t.Errorf("got %v", err)
 	}
 }
 

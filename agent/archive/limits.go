@@ -36,11 +36,6 @@ const (
 	// abandonedInterval is how often the leader checks whether the state still holds parts of a
 	// snapshot whose restore was interrupted.
 	abandonedInterval = 5 * time.Second
-	// restoreRoom is the number of indexes that a restore skips for each restoreRoomBytes of state,
-	// if the restore bypasses the Raft log. Clients keep writing while such a restore is prepared,
-	// and the restored state's index must exceed the indexes of all those writes.
-	restoreRoom      = 1 << 16
-	restoreRoomBytes = 16 << 20
 )
 
 // keptSaves is how many of the latest snapshot saves have their time recorded. That is enough for

@@ -11,7 +11,7 @@ import (
 
 // restoreRemote uploads a snapshot to the leader of another datacenter, which restores it.
 func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, options request) (response []byte, err error) {
-	o := mvcc.ReadOptions{Datacenter: dc, Token: mvcc.TokenOf(ctx)}
+	o := mvcc.ReadOptions{Datacenter: dc, Token: options.token}
 	// This first call only checks that the caller may restore snapshots, so that an unauthorized
 	// caller's snapshot never uses disk space.
 	if _, err := a.Remote.Call(ctx, o, method.RestoreTarget, "", nil); err != nil {
@@ -31,7 +31,7 @@ func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, op
 		return err
 	}
 	name := newUploadID()
-	if err := options.upload(ctx, call, string(leader), name, file); err != nil {
+	if err := sendUpload(ctx, call, string(leader), name, file); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -29,7 +30,7 @@ func TestHasShortNumbers(t *testing.T) {
 		want              bool
 	}{
 		{"its own snapshot from an earlier release", false, view(1, short), view(1, short), true},
-		{"its own snapshot from before it was recovered", false, view(1, short), view(1, short).Recovering(1), true},
+		{"its own snapshot from before it was recovered", false, view(1, short), view(1, short).RecoveringAt(1, time.Now()), true},
 		{"another cluster's snapshot from an earlier release", false, view(2, short), view(1, short), false},
 		{"another cluster's snapshot", true, view(2, short), view(1, short), true},
 		{"neither has a cluster ID", false, state.NewMachine().View(), state.NewMachine().View(), false},

@@ -29,33 +29,15 @@ const (
 	PhraseForeign  = "The archive that was restored is that of another cluster"
 )
 
-// Restore replaces the cluster state with the contents of a snapshot file.
-func (a *Archiver) Restore(ctx context.Context, dc string, r io.Reader) error {
-	_, err := a.RestoreWith(ctx, dc, r, api.RestoreOptions{})
-	return err
-}
-
-// RestoreWith is like [Archiver.Restore], but takes options. Its report says which registrations
-// the restore has kept, and which ACL tokens it has removed, omitted or brought back.
-func (a *Archiver) RestoreWith(ctx context.Context, dc string, r io.Reader, o api.RestoreOptions) (api.RestoreReport, error) {
-	return a.submit(ctx, dc, r, request{RestoreOptions: o})
-}
-
-// DryRun returns the report or error of [Archiver.RestoreWith], but changes nothing.
-func (a *Archiver) DryRun(ctx context.Context, dc string, r io.Reader, o api.RestoreOptions) (api.RestoreReport, error) {
-	return a.submit(ctx, dc, r, request{RestoreOptions: o, dryRun: true})
-}
-
-// request holds the options of a snapshot restore, or of a dry run of one.
+// request holds the options of a snapshot restore, and the caller's ACL token.
 type request struct {
 	api.RestoreOptions
-	dryRun bool
+	token string
 }
 
-// method returns the RPC method for the request. A dry run has its own method, so that a leader of
-// an earlier release rejects it instead of performing the restore.
+// method returns the RPC method for the request.
 func (o request) method() method.Method {
-	if o.dryRun {
+	if o.DryRun {
 		return method.DryRestore
 	}
 	return method.Restore
@@ -64,23 +46,12 @@ func (o request) method() method.Method {
 // caller sends an RPC to the leader.
 type caller func(context.Context, method.Method, []byte) error
 
-// upload sends the snapshot to the leader. For a dry run, it first checks that the leader supports
-// dry runs. An unused upload would count against the leader's limits until it expires, and could
-// delay the real restore that follows.
-func (o request) upload(ctx context.Context, call caller, id, name string, file spooled) error {
-	if o.dryRun {
-		limited, cancel := context.WithTimeout(ctx, route.ChunkTimeout)
-		defer cancel()
-		if err := call(limited, method.DryRestore, nil); err != nil {
-			return fmt.Errorf("cannot start a dry run at server %s: %w", id, err)
-		}
-	}
-	return uploadWith(ctx, call, id, name, file)
-}
-
-func (a *Archiver) submit(ctx context.Context, dc string, r io.Reader, o request) (api.RestoreReport, error) {
-	if mvcc.IsRemote(dc, a.Servers.Datacenter) {
-		body, err := a.restoreRemote(ctx, dc, r, o)
+// Restore replaces the cluster state with the contents of a snapshot file. Its report says which
+// registrations the restore has kept, and which ACL tokens it has removed, omitted or brought back.
+func (a *Archiver) Restore(ctx context.Context, w mvcc.WriteOptions, r io.Reader, options api.RestoreOptions) (api.RestoreReport, error) {
+	o := request{options, w.Token}
+	if mvcc.IsRemote(w.Datacenter, a.Servers.Datacenter) {
+		body, err := a.restoreRemote(ctx, w.Datacenter, r, o)
 		return decodeReport(body), err
 	}
 	file, err := a.spool(r)
@@ -101,7 +72,7 @@ func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body 
 
 // AnswerDryRun reports what a restore of an uploaded snapshot would do.
 func (a *Archiver) AnswerDryRun(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
-	if len(body) == 0 {
+	if len(body) == 0 { // agents of release 0.16 first ask whether the server supports dry runs
 		return send(rpc.Reply{})
 	}
 	return a.answerUploaded(ctx, r.Token, body, true, send)
@@ -109,6 +80,7 @@ func (a *Archiver) AnswerDryRun(ctx context.Context, r *rpc.QueryRequest, body [
 
 func (a *Archiver) answerUploaded(ctx context.Context, token string, body []byte, dryRun bool, send func(rpc.Reply) error) error {
 	name, o := parseRestore(string(body))
+	o.DryRun = dryRun
 	it := a.uploads.claim(name)
 	if it == nil {
 		return errNoUpload
@@ -120,7 +92,7 @@ func (a *Archiver) answerUploaded(ctx context.Context, token string, body []byte
 	if file == nil {
 		return errNoUpload
 	}
-	report, err := a.restore(mvcc.WithToken(ctx, token), *file, request{o, dryRun})
+	report, err := a.restore(ctx, *file, request{o, token})
 	if err != nil {
 		return err
 	}
@@ -232,7 +204,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, o request) (report
 	if !a.Replica.Node.Leading() {
 		return report, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}
-	if err := a.Replica.MayReplace(mvcc.TokenOf(ctx)); err != nil {
+	if err := a.Replica.MayReplace(o.token); err != nil {
 		return report, err
 	}
 	size, err := file.Seek(0, io.SeekEnd)
@@ -250,7 +222,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, o request) (report
 	}
 	deleted := a.Replica.Machine.DeletedTokens()
 	view = a.planTokens(view, deleted, o.ReviveTokens, &report)
-	if err := a.plan(view, size, o.RestoreOptions, &report); err != nil || o.dryRun {
+	if err := a.plan(view, o.RestoreOptions, &report); err != nil || o.DryRun {
 		return report, err
 	}
 	own, theirs, isOwn := a.Replica.Machine.View().Cluster(), view.Cluster(), a.Replica.Machine.View().Owns(view)
@@ -258,7 +230,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, o request) (report
 		return report, err
 	}
 	if isOwn && !o.ReviveTokens {
-		a.repeatDeletions(ctx, deleted, &report)
+		a.repeatDeletions(ctx, o.token, deleted, &report)
 	}
 	a.Logger.Info(PhraseRestored, "index", meta.Index, "taken", meta.At, "from_datacenter", meta.Datacenter, "from_cluster", hex.EncodeToString(theirs[:]),
 		"kept_instances", report.Kept, "undone_tokens", report.UndoneTokenCount, "revived_tokens", report.RevivedTokenCount,
@@ -285,11 +257,11 @@ func serversOf(meta state.ArchiveMeta) string {
 func (a *Archiver) forwardRestore(ctx context.Context, id string, file spooled, o request) (report api.RestoreReport, retry bool, err error) {
 	var response []byte
 	call := func(ctx context.Context, m method.Method, body []byte) (err error) {
-		response, err = a.Servers.Call(ctx, id, m.Request(body))
+		response, err = a.Servers.CallFor(ctx, id, mvcc.WriteOptions{Token: o.token}, m.Request(body))
 		return err
 	}
-	token := newUploadID()
-	if err := o.upload(ctx, call, id, token, file); err != nil {
+	name := newUploadID()
+	if err := sendUpload(ctx, call, id, name, file); err != nil {
 		return report, method.Read.Retry(err), err // a new upload starts from the beginning
 	}
 	limited, cancel := context.WithTimeout(ctx, restoreTimeout)
@@ -298,8 +270,8 @@ func (a *Archiver) forwardRestore(ctx context.Context, id string, file spooled, 
 		limited, cancel = a.Replica.WhileLeads(limited, id, leaderGrace)
 		defer cancel()
 	}
-	err = requestRestore(limited, call, token, o)
-	if o.dryRun { // a dry run changes nothing, so it is retried like a read
+	err = requestRestore(limited, call, name, o)
+	if o.DryRun { // a dry run changes nothing, so it is retried like a read
 		return decodeReport(response), method.Read.Retry(err) || mvcc.CodeOf(err) == mvcc.Unknown, err
 	}
 	// The code mvcc.Unknown means that the leader no longer has the upload, for example after a
@@ -310,25 +282,22 @@ func (a *Archiver) forwardRestore(ctx context.Context, id string, file spooled, 
 // These suffixes encode the options of a restore RPC. They follow the upload ID, in this order.
 const storesSuffix, registrationsSuffix, tokensSuffix = " discard-stores", " discard-registrations", " revive-tokens"
 
-// requestRestore asks the leader to restore an upload. A leader of an earlier release treats an
-// option suffix as part of the upload ID, and reports an unknown upload. Such a leader always does
-// what the option asks for, so requestRestore repeats the request without the suffix.
+// requestRestore asks the leader to restore an upload.
 func requestRestore(ctx context.Context, call caller, name string, o request) error {
-	parts := []string{name}
 	if o.DiscardStores {
-		parts = append(parts, storesSuffix)
+		name += storesSuffix
 	}
 	if o.DiscardRegistrations {
-		parts = append(parts, registrationsSuffix)
+		name += registrationsSuffix
 	}
+	// A leader of release 0.16 treats the last suffix as part of the upload ID, and reports an unknown
+	// upload. That leader always revives tokens, so repeat the request without the suffix.
 	if o.ReviveTokens {
-		parts = append(parts, tokensSuffix)
-	}
-	for ; ; parts = parts[:len(parts)-1] {
-		if err := call(ctx, o.method(), []byte(strings.Join(parts, ""))); len(parts) == 1 || mvcc.CodeOf(err) != mvcc.Unknown {
+		if err := call(ctx, o.method(), []byte(name+tokensSuffix)); mvcc.CodeOf(err) != mvcc.Unknown {
 			return err
 		}
 	}
+	return call(ctx, o.method(), []byte(name))
 }
 
 func parseRestore(body string) (name string, o api.RestoreOptions) {
@@ -348,8 +317,8 @@ func newUploadID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// uploadWith sends a snapshot to a server, with one call per chunk.
-func uploadWith(ctx context.Context, call caller, id, token string, file spooled) error {
+// sendUpload sends a snapshot to the server with the given ID, with one call per chunk.
+func sendUpload(ctx context.Context, call caller, id, name string, file spooled) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -358,7 +327,7 @@ func uploadWith(ctx context.Context, call caller, id, token string, file spooled
 		n, err := io.ReadFull(file, buffer)
 		if n > 0 {
 			limited, cancel := context.WithTimeout(ctx, route.ChunkTimeout)
-			err := call(limited, method.Upload, append([]byte(token), buffer[:n]...))
+			err := call(limited, method.Upload, append([]byte(name), buffer[:n]...))
 			cancel()
 			if err != nil {
 				return fmt.Errorf("cannot upload the snapshot to server %s: %w", id, err)

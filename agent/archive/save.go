@@ -39,8 +39,6 @@ type Config struct {
 	Replaced func() error
 	// RequireVersion fails unless all servers support a protocol version. It may be nil.
 	RequireVersion func(version int) error
-	// NoneOlder reports whether no server is known to lack a protocol version. It may be nil.
-	NoneOlder func(version int) bool
 	// ServesEtcd and ServesZooKeeper are set if this server listens for etcd and ZooKeeper clients,
 	// respectively.
 	ServesEtcd, ServesZooKeeper bool
@@ -131,7 +129,7 @@ func (a *Archiver) meta() state.ArchiveMeta {
 	node := a.Replica.Node
 	m := state.ArchiveMeta{
 		Term: node.Stats().LastLogTerm, Muster: a.Version, Datacenter: a.Servers.Datacenter, ConfigurationIndex: node.PeersIndex(),
-		ShortNumbers: a.supported(state.ShortNumbersVersion) || (a.NoneOlder != nil && a.NoneOlder(state.ShortNumbersVersion)),
+		ShortNumbers: true,
 	}
 	for _, p := range node.Peers() {
 		suffrage := 0

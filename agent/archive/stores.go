@@ -1,24 +1,12 @@
 package archive
 
 import (
-	"context"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
-
-// RestoreDiscardingStores is [Archiver.Restore], but also accepts a snapshot that would erase the
-// etcd or ZooKeeper store.
-//
-// Deprecated: Use [Archiver.RestoreWith] with DiscardStores.
-func (a *Archiver) RestoreDiscardingStores(ctx context.Context, dc string, r io.Reader) error {
-	_, err := a.RestoreWith(ctx, dc, r, api.RestoreOptions{DiscardStores: true})
-	return err
-}
 
 // admitStores rejects a restore that some server could not load. Unless discard is true, it also
 // rejects a restore that would erase all etcd or ZooKeeper data.

@@ -29,11 +29,12 @@ func (a *Archiver) planTokens(view *state.View, deleted func(acl.Secret) bool, r
 
 // repeatDeletions deletes the tokens again that a completed restore has revived, because they were
 // deleted after [Archiver.planTokens], while the snapshot was being written to the log. It adds
-// those tokens to the report. planned is the function that planTokens got.
+// those tokens to the report. caller is the operator's token, and planned is the function that
+// planTokens got.
 //
 // The alternative would be to start the restore again, which might never end in a cluster whose
 // applications log out all the time.
-func (a *Archiver) repeatDeletions(ctx context.Context, planned func(acl.Secret) bool, report *api.RestoreReport) {
+func (a *Archiver) repeatDeletions(ctx context.Context, caller string, planned func(acl.Secret) bool, report *api.RestoreReport) {
 	ctx = context.WithoutCancel(ctx) // the restore has taken effect, even if its caller is gone
 	deleted := a.Replica.Machine.DeletedTokens()
 	tokens, _ := a.Replica.Machine.View().ACL.Tokens(&acl.Tokens{}, nil)
@@ -41,7 +42,7 @@ func (a *Archiver) repeatDeletions(ctx context.Context, planned func(acl.Secret)
 		if !deleted(t.Secret) || planned(t.Secret) {
 			continue
 		}
-		if !a.mayLockOut(t, mvcc.TokenOf(ctx)) && a.Replica.ApplyOwn(ctx, mvcc.WriteOptions{}, &acl.DeleteToken{Accessor: t.Accessor}) == nil {
+		if !a.mayLockOut(t, caller) && a.Replica.ApplyOwn(ctx, mvcc.WriteOptions{}, &acl.DeleteToken{Accessor: t.Accessor}) == nil {
 			addToken(&report.OmittedTokens, &report.OmittedTokenCount, t)
 		} else {
 			addToken(&report.RevivedTokens, &report.RevivedTokenCount, t)

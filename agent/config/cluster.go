@@ -92,9 +92,6 @@ func isJoinAddress(text string) bool {
 	return host != "" && !strings.ContainsAny(host, "/[],;")
 }
 
-// Provider returns the cloud provider that a join entry names, if any.
-func Provider(text string) (name string, ok bool) { return discover.Provider(text) }
-
 // isJoinKey reports whether a key's values may be discovery entries, which can contain credentials.
 func isJoinKey(path string) bool {
 	path = strings.ToLower(path)

@@ -102,16 +102,6 @@ func newWarnings(old, next []string) (added []string) {
 	return added
 }
 
-// NeedsRestart returns the paths of the keys that differ between two configurations and take effect
-// only after a restart. Keys that Muster ignores are omitted.
-func NeedsRestart(old, new *Config) []string {
-	var paths []string
-	for _, c := range Compare(old, old, new).Restart {
-		paths = append(paths, c.Key)
-	}
-	return paths
-}
-
 // changes returns the supported keys whose values differ between old and new, sorted by key. It
 // includes keys whose template is unchanged but now returns different addresses.
 func changes(old, new *Config) []Change {

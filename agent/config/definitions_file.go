@@ -44,21 +44,6 @@ func ParseDefinitions(path string) (*Definitions, error) {
 	return &all, nil
 }
 
-// ParseServices is like [ParseDefinitions], but ignores the checks outside the service blocks.
-func ParseServices(path string) (services []check.Registration, warnings []string, err error) {
-	files, errs, err := parseFiles(path)
-	if err != nil {
-		return nil, nil, err
-	}
-	for _, file := range files {
-		services = append(services, servicesOf(file, errs)...)
-	}
-	if err := errs.err(); err != nil {
-		return nil, nil, err
-	}
-	return services, errs.warnings, nil
-}
-
 // parseFiles returns the settings of a file, or of each configuration file in a directory, and the
 // problems in them. It returns an error if path is a file that cannot be read.
 func parseFiles(path string) ([]File, *problems, error) {

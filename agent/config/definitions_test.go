@@ -269,11 +269,11 @@ func TestUnavailableKind(t *testing.T) {
 	}
 }
 
-// ParseServices accepts script checks. Whether they are allowed is decided by the agent that
+// parseServices accepts script checks. Whether they are allowed is decided by the agent that
 // receives the registration.
 func TestParseServicesLeavesLeave(t *testing.T) {
 	dir := folder(t, map[string]string{"a.hcl": `service { name = "a", check { args = ["true"], interval = "1s" } }`})
-	services, _, err := ParseServices(filepath.Join(dir, "a.hcl"))
+	services, _, err := parseServices(filepath.Join(dir, "a.hcl"))
 	if err != nil || len(services) != 1 || len(services[0].Checks) != 1 {
 		t.Errorf("got %+v, %v", services, err)
 	}
@@ -293,7 +293,7 @@ func TestParseServicesWarnings(t *testing.T) {
 		`name = "a", check { alias_service = "b" }`:                          "",
 	} {
 		dir := folder(t, map[string]string{"a.hcl": "service { " + keys + " }"})
-		services, warnings, err := ParseServices(filepath.Join(dir, "a.hcl"))
+		services, warnings, err := parseServices(filepath.Join(dir, "a.hcl"))
 		if err != nil || len(services) != 1 || len(warnings) != min(len(want), 1) || !strings.Contains(strings.Join(warnings, ""), want) {
 			t.Errorf("%s: got %d services, %q, %v; want %q", keys, len(services), warnings, err, want)
 		}
@@ -307,7 +307,7 @@ func TestParseServices(t *testing.T) {
 		"a.txt":   "",
 		"none.js": "",
 	})
-	services, _, err := ParseServices(filepath.Join(dir, "a.hcl"))
+	services, _, err := parseServices(filepath.Join(dir, "a.hcl"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -319,7 +319,7 @@ func TestParseServices(t *testing.T) {
 		"a.txt":     `a.txt: the file extension must be .hcl or .json`,
 		"gone.json": `cannot read services: open `,
 	} {
-		if _, _, err := ParseServices(filepath.Join(dir, file)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := parseServices(filepath.Join(dir, file)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got  %v\nwant %s", err, want)
 		}
 	}
@@ -415,4 +415,19 @@ func TestPositionOfInvalidExpectation(t *testing.T) {
 			t.Errorf("%s: got %v, want %s", text, err, test[1])
 		}
 	}
+}
+
+// parseServices is like [ParseDefinitions], but ignores the checks outside the service blocks.
+func parseServices(path string) (services []check.Registration, warnings []string, err error) {
+	files, errs, err := parseFiles(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, file := range files {
+		services = append(services, servicesOf(file, errs)...)
+	}
+	if err := errs.err(); err != nil {
+		return nil, nil, err
+	}
+	return services, errs.warnings, nil
 }

@@ -99,11 +99,6 @@ type Key struct {
 // Range holds the inclusive minimum and maximum of an integer key.
 type Range struct{ Min, Max int }
 
-// Keys returns a copy of the table of all configuration keys.
-func Keys() []Key {
-	return append([]Key(nil), keys...)
-}
-
 // Ranges that several keys share. They must not be modified.
 var (
 	natural   = &Range{0, math.MaxInt}

@@ -7,7 +7,7 @@ import (
 
 func TestTable(t *testing.T) {
 	seen, flags := map[string]bool{}, map[string]bool{}
-	for _, k := range Keys() {
+	for _, k := range keys {
 		if seen[k.Path] {
 			t.Errorf("%s is there twice", k.Path)
 		}
@@ -150,5 +150,19 @@ func TestNearest(t *testing.T) {
 		if got := table.nearest(table.root, name); got != want {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
+	}
+}
+
+// No configuration key with "sync" in its name has any effect, so none can turn off syncing to
+// disk.
+func TestNoKeyTurnsSyncingOff(t *testing.T) {
+	var found []string
+	for _, key := range keys {
+		if strings.Contains(key.Path, "sync") && key.Support == Works {
+			found = append(found, key.Path)
+		}
+	}
+	if found != nil {
+		t.Errorf("these keys have an effect: %v; if they are about writing to disk, TestSyncBeforeAnswer must try them", found)
 	}
 }

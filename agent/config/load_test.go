@@ -293,7 +293,7 @@ func TestNeedsRestart(t *testing.T) {
 			[]string{"datacenter", "http_config.response_headers", "ports.http"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if got := NeedsRestart(old, with(test.text)); !slices.Equal(got, test.want) {
+			if got := needsRestart(old, with(test.text)); !slices.Equal(got, test.want) {
 				t.Errorf("got %v, want %v", got, test.want)
 			}
 		})
@@ -407,4 +407,14 @@ func TestReloadTable(t *testing.T) {
 			t.Errorf("%s is reloaded", path)
 		}
 	}
+}
+
+// needsRestart returns the paths of the keys that differ between two configurations and take effect
+// only after a restart. Keys that Muster ignores are omitted.
+func needsRestart(old, new *Config) []string {
+	var paths []string
+	for _, c := range Compare(old, old, new).Restart {
+		paths = append(paths, c.Key)
+	}
+	return paths
 }

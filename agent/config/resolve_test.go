@@ -707,8 +707,8 @@ func TestSharedNode(t *testing.T) {
 	if ordinary.SharedNode != "" || member.SharedNode != "apps" {
 		t.Errorf("SharedNode = %q and %q, want none and apps", ordinary.SharedNode, member.SharedNode)
 	}
-	if keys := NeedsRestart(ordinary, member); len(keys) > 0 {
-		t.Errorf("NeedsRestart = %q, want none", keys)
+	if keys := needsRestart(ordinary, member); len(keys) > 0 {
+		t.Errorf("needsRestart = %q, want none", keys)
 	}
 }
 

@@ -22,7 +22,7 @@ var publicKeys = regexp.MustCompile(`^(` + strings.Join(strings.Fields(`
 `), "|") + `)$`)
 
 func TestEveryStringKeyIsReviewed(t *testing.T) {
-	for _, key := range Keys() {
+	for _, key := range keys {
 		switch key.Type {
 		case String, Strings, StringMap, StringsMap, Any:
 			shown := key.Support == Works && key.New == "" && !key.Secret && redactions[key.Path] == nil

@@ -78,7 +78,7 @@ func TestGivenTwiceInDefinitions(t *testing.T) {
 		t.Run(test.what, func(t *testing.T) {
 			dir := folder(t, map[string]string{"f." + test.format: test.text})
 			t.Chdir(dir)
-			services, warnings, err := ParseServices("f." + test.format)
+			services, warnings, err := parseServices("f." + test.format)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -10,8 +10,19 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
-	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/internal/attempt"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
+
+// ApplyOptions describes the client's write to which a command belongs. It is zero for a server's
+// own command.
+type ApplyOptions struct {
+	Attempt attempt.Attempt
+	// Tag identifies the write in its log entry. It is zero if the entry must not be found again.
+	Tag attempt.Tag
+	// Term, unless it is zero, is the only Raft term in which the entry may be appended.
+	Term uint64
+}
 
 // Apply appends a command to the log, waits until the command is committed and applied on this
 // server, and returns the state machine's result. The caller must not modify data afterwards,
@@ -32,7 +43,7 @@ import (
 // A command is not passed to Raft after its deadline. If its caller has given up, it cannot
 // overtake later writes either: it never enters the log after a command whose Apply call began
 // after that deadline, or after this call returned.
-func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
+func (n *Node) Apply(ctx context.Context, data []byte, o ApplyOptions) (any, error) {
 	if len(data) > MaxCommandBytes {
 		return nil, fmt.Errorf("%w: it has %d bytes, the limit is %d", ErrTooLarge, len(data), MaxCommandBytes)
 	}
@@ -48,18 +59,17 @@ func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 	if err := n.gate.enter(ctx, len(data), n.stopping); err != nil {
 		return nil, err
 	}
-	a := attempt.Of(ctx)
-	p, entry, term := newProposal(ctx, a), raft.Log{Data: data}, cmp.Or(a.Term, n.raft.CurrentTerm())
-	if tag := a.Tag; tag != (attempt.Tag{}) {
+	p, entry, term := newProposal(ctx, o.Attempt), raft.Log{Data: data}, cmp.Or(o.Term, n.raft.CurrentTerm())
+	if tag := o.Tag; tag != (attempt.Tag{}) {
 		entry.Extensions = tag[:]
 	}
 	var response any
-	err := n.awaitUnless(ctx, ApplyTimeout, func() error { return n.giveUpOnHang(a) }, func() (err error) {
+	err := n.awaitUnless(ctx, ApplyTimeout, func() error { return n.giveUpOnHang(o.Attempt.ID) }, func() (err error) {
 		defer n.gate.leave(len(data))
 		response, err = n.propose(p, entry, term)
 		return err
 	})
-	if err == attempt.ErrExpired && !a.Inherited() {
+	if err == mvcc.ErrExpired && !o.Attempt.Inherited() {
 		return nil, context.DeadlineExceeded
 	}
 	if err != nil {
@@ -75,8 +85,8 @@ func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 // the later check results of that agent would wait behind it.
 //
 // A write without an ID cannot be repeated, so it keeps waiting for the disk to recover.
-func (n *Node) giveUpOnHang(a *attempt.Attempt) error {
-	if n.stores.watch.hanging() == nil || a.ID == (attempt.ID{}) || n.onlyVoter() {
+func (n *Node) giveUpOnHang(id attempt.ID) error {
+	if n.stores.watch.hanging() == nil || id == (attempt.ID{}) || n.onlyVoter() {
 		return nil
 	}
 	return ErrTimeout
@@ -90,7 +100,7 @@ func (n *Node) propose(p *proposal, entry raft.Log, term uint64) (any, error) {
 	}
 	admitted := time.Now()
 	if !n.proposals.admit(p) {
-		return nil, attempt.ErrExpired
+		return nil, mvcc.ErrExpired
 	}
 	defer n.proposals.finish(p)
 	if term != n.raft.CurrentTerm() {

@@ -10,6 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	wal "github.com/hashicorp/raft-wal"
+
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 )
 
 // idle is a state machine that does nothing.
@@ -60,7 +62,7 @@ func bareOn(b *testing.B, dir string, openLog func(*testing.B, string) raft.LogS
 			b.Fatal(err)
 		}
 		logs, stable = cache, openBare(b, filepath.Join(dir, "votes.db"))
-		if snapshots, err = raft.NewFileSnapshotStoreWithLogger(dir, RetainedSnapshots, config.Logger); err != nil {
+		if snapshots, err = raft.NewFileSnapshotStoreWithLogger(dir, storage.RetainedSnapshots, config.Logger); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -96,7 +98,7 @@ func ours(b *testing.B, dir string) func() error {
 	bootstrap(b, n)
 	data := make([]byte, 256)
 	return func() error {
-		_, err := n.Apply(b.Context(), data)
+		_, err := n.Apply(b.Context(), data, ApplyOptions{})
 		return err
 	}
 }

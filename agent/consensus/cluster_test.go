@@ -97,7 +97,7 @@ type stream struct {
 }
 
 func (s stream) Dial(id string, timeout time.Duration) (net.Conn, error) {
-	return s.dialer.Dial(rpc.ProtocolRaft, id, timeout)
+	return s.dialer.Dial(context.Background(), rpc.ProtocolRaft, id, timeout)
 }
 
 // cluster holds a test's servers and their current addresses.
@@ -174,7 +174,7 @@ func (c *cluster) lead(servers []*server, do func(s *server) error) *server {
 func (c *cluster) put(number uint64, servers ...*server) *server {
 	c.t.Helper()
 	return c.lead(servers, func(s *server) error {
-		_, err := s.node.Apply(c.context(), binary.BigEndian.AppendUint64(nil, number))
+		_, err := s.node.Apply(c.context(), binary.BigEndian.AppendUint64(nil, number), consensus.ApplyOptions{})
 		return err
 	})
 }
@@ -279,7 +279,7 @@ func TestThreeServers(t *testing.T) {
 		if id, ok := s.node.Leader(); ok && id == first.id {
 			t.Errorf("the leader is %q, which has stopped", id)
 		}
-		return s.node.Snapshot()
+		return s.node.TakeSnapshot(context.Background())
 	})
 	c.reach(49, rest...)
 
@@ -304,7 +304,7 @@ func TestFollower(t *testing.T) {
 	for { // until leadership has not moved meanwhile
 		leader := c.leader(all...)
 		follower := others(all, leader)[0]
-		_, applied := follower.node.Apply(c.context(), make([]byte, 8))
+		_, applied := follower.node.Apply(c.context(), make([]byte, 8), consensus.ApplyOptions{})
 		verified := follower.node.Verify(c.context())
 		id, known := follower.node.Leader()
 		peers := fmt.Sprint(follower.node.Peers())
@@ -335,7 +335,7 @@ func TestQuorumLost(t *testing.T) {
 	if err := others(all, leader)[0].node.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := leader.node.Apply(c.context(), make([]byte, 8)); !errors.Is(err, consensus.ErrLeadershipLost) && !errors.Is(err, consensus.ErrNotLeader) {
+	if _, err := leader.node.Apply(c.context(), make([]byte, 8), consensus.ApplyOptions{}); !errors.Is(err, consensus.ErrLeadershipLost) && !errors.Is(err, consensus.ErrNotLeader) {
 		t.Errorf("Apply without a quorum: %v", err)
 	}
 	if leader.node.Leading() {

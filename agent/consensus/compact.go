@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -15,6 +16,7 @@ import (
 func (n *Node) compactLog(grown <-chan struct{}) {
 	timer := time.NewTimer(compactInterval)
 	defer timer.Stop()
+	snapshot := func() error { return n.TakeSnapshot(context.Background()) }
 	wake, delay := grown, compactInterval
 	for {
 		select {
@@ -23,7 +25,7 @@ func (n *Node) compactLog(grown <-chan struct{}) {
 		case <-n.stopping:
 			return
 		}
-		if err := n.stores.disk.Compact(n.applied.index.Load(), n.Snapshot); err == nil {
+		if err := n.stores.disk.Compact(n.applied.index.Load(), snapshot); err == nil {
 			if delay != compactInterval {
 				n.cfg.Logger.Info("compaction of the Raft log works again", incident.Compaction.Ends(""))
 			}

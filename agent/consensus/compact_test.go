@@ -37,7 +37,7 @@ func applyLarge(t *testing.T, n *Node, count int) {
 	t.Helper()
 	command := padded(1, mebi/2)
 	for i := range count {
-		if _, err := n.Apply(t.Context(), command); err != nil {
+		if _, err := n.Apply(t.Context(), command, ApplyOptions{}); err != nil {
 			t.Fatalf("command %d: %v", i+1, err)
 		}
 		synctest.Wait()

@@ -25,7 +25,7 @@ func stored(t testing.TB) (dir string, snapshots []string) {
 	bootstrap(t, n)
 	for range 2 {
 		apply(t, n, 20)
-		if err := n.Snapshot(); err != nil {
+		if err := n.TakeSnapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -153,7 +153,7 @@ func TestSlowLink(t *testing.T) {
 		const values, size, rate = 24, 512 << 10, 150 << 10
 		write := func() {
 			for range values {
-				if _, err := leader.Apply(t.Context(), append(number(1), bytes.Repeat([]byte("x"), size)...)); err != nil {
+				if _, err := leader.Apply(t.Context(), append(number(1), bytes.Repeat([]byte("x"), size)...), ApplyOptions{}); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -140,7 +140,7 @@ func (c *slowCluster) write() error {
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_, err := s.node.Load().Apply(ctx, number(command))
+	_, err := s.node.Load().Apply(ctx, number(command), ApplyOptions{})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.results[command] = err

@@ -152,7 +152,7 @@ func TestStoreFails(t *testing.T) {
 					bootstrap(t, n)
 					apply(t, n, 3)
 					d.fail(c.log, c.stable)
-					_, err := n.Apply(t.Context(), number(1000))
+					_, err := n.Apply(t.Context(), number(1000), ApplyOptions{})
 					isFault(t, "Apply", err, ErrStore, full.Error())
 					if !errors.Is(err, ErrUncertain) {
 						t.Errorf("Apply: %v, want it to be uncertain", err)
@@ -163,7 +163,7 @@ func TestStoreFails(t *testing.T) {
 							t.Error("leads")
 						}
 					}
-					_, err = n.Apply(t.Context(), number(2000))
+					_, err = n.Apply(t.Context(), number(2000), ApplyOptions{})
 					isFault(t, "Apply while it does not lead", err, ErrNotLeader, full.Error())
 					if sum, count := machine.state(); sum != 6 || count != 3 {
 						t.Errorf("the state is %d of %d numbers", sum, count)
@@ -195,7 +195,7 @@ func TestStopWhileVoteCannotBeStored(t *testing.T) {
 			bootstrap(t, n)
 			apply(t, n, 3)
 			d.fail(syscall.EIO, syscall.EIO)
-			_, _ = n.Apply(t.Context(), number(1000))
+			_, _ = n.Apply(t.Context(), number(1000), ApplyOptions{})
 			isFault(t, "WaitLeader", waitLeader(n), ErrNoLeader, "storing CurrentTerm")
 			start := time.Now()
 			stop(t, n)
@@ -296,9 +296,9 @@ func TestDiskHangs(t *testing.T) {
 			defer cancel()
 			go func() { _ = n.WhileLeader(ctx, r.over) }()
 			release := d.block()
-			write := begin(func() error { _, err := n.Apply(t.Context(), number(1000)); return err })
+			write := begin(func() error { _, err := n.Apply(t.Context(), number(1000), ApplyOptions{}); return err })
 			synctest.Wait()
-			queued := begin(func() error { _, err := n.Apply(t.Context(), number(2000)); return err })
+			queued := begin(func() error { _, err := n.Apply(t.Context(), number(2000), ApplyOptions{}); return err })
 			read := begin(func() error { return n.Verify(t.Context()) })
 
 			time.Sleep(HangLimit - time.Millisecond) // in virtual time
@@ -315,7 +315,7 @@ func TestDiskHangs(t *testing.T) {
 				t.Errorf("the leader is %q, heard of %v ago", id, n.LastContact())
 			}
 			isFault(t, "Verify", n.Verify(t.Context()), ErrNotLeader, "the disk is unresponsive", "storing entry 7")
-			_, err := n.Apply(t.Context(), number(4000))
+			_, err := n.Apply(t.Context(), number(4000), ApplyOptions{})
 			isFault(t, "Apply", err, ErrNotLeader, "the disk is unresponsive")
 			isFault(t, "WaitLeader", waitLeader(n), ErrNoLeader, "storing entry 7", "has not returned for 9s")
 
@@ -358,7 +358,7 @@ func TestSlowDiskDoesNotHang(t *testing.T) {
 		bootstrap(t, n)
 		for range 20 {
 			release := d.block()
-			write := begin(func() error { _, err := n.Apply(t.Context(), number(1)); return err })
+			write := begin(func() error { _, err := n.Apply(t.Context(), number(1), ApplyOptions{}); return err })
 			time.Sleep(HangLimit * 3 / 4) // in virtual time
 			synctest.Wait()
 			if !n.Leading() || n.Fault() != nil {
@@ -398,7 +398,7 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 		}
 		apply(t, nodes[0], 3)
 		release := d.block()
-		write := begin(func() error { _, err := nodes[0].Apply(t.Context(), number(1000)); return err })
+		write := begin(func() error { _, err := nodes[0].Apply(t.Context(), number(1000), ApplyOptions{}); return err })
 		time.Sleep(HangLimit + 10*BaseTimeout) // in virtual time
 		synctest.Wait()
 		var leader *Node
@@ -410,7 +410,7 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 		if leader == nil || leader == nodes[0] {
 			t.Fatal("no other server leads")
 		}
-		if _, err := leader.Apply(t.Context(), number(7)); err != nil {
+		if _, err := leader.Apply(t.Context(), number(7), ApplyOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		release()
@@ -442,7 +442,7 @@ func TestTooLittleSpace(t *testing.T) {
 	free.Store(63 * mebi)
 	remeasure(n)
 	for range 3 {
-		_, err := n.Apply(t.Context(), number(1000))
+		_, err := n.Apply(t.Context(), number(1000), ApplyOptions{})
 		if !errors.Is(err, ErrFull) || errors.Is(err, ErrUncertain) || !strings.Contains(err.Error(), dir+" has 63.0 MiB free") {
 			t.Errorf("Apply: %v", err)
 		}
@@ -453,7 +453,7 @@ func TestTooLittleSpace(t *testing.T) {
 	if err := n.Verify(t.Context()); err != nil || !n.Leading() || n.Fault() != nil {
 		t.Errorf("Verify: %v, leading %v, fault %v", err, n.Leading(), n.Fault())
 	}
-	if err := n.Snapshot(); err != nil {
+	if err := n.TakeSnapshot(context.Background()); err != nil {
 		t.Errorf("Snapshot: %v", err)
 	}
 	stop(t, n)
@@ -464,7 +464,7 @@ func TestTooLittleSpace(t *testing.T) {
 	if sum, count := machine.state(); sum != 6 || count != 3 {
 		t.Errorf("after the restart: %d of %d numbers", sum, count)
 	}
-	if _, err := n.Apply(t.Context(), number(1000)); !errors.Is(err, ErrFull) {
+	if _, err := n.Apply(t.Context(), number(1000), ApplyOptions{}); !errors.Is(err, ErrFull) {
 		t.Errorf("Apply after the restart: %v", err)
 	}
 	free.Store(1000 * mebi)

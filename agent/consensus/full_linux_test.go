@@ -94,7 +94,7 @@ func TestFullDisk(t *testing.T) {
 			}
 		}},
 		{"a snapshot", func(t *testing.T, n *Node) {
-			if err := n.Snapshot(); err == nil {
+			if err := n.TakeSnapshot(t.Context()); err == nil {
 				t.Error("a snapshot onto a full disk succeeded")
 			}
 			rest, err := os.ReadDir(filepath.Join(n.cfg.Dir, snapshotFolder))
@@ -127,7 +127,7 @@ func TestFullDisk(t *testing.T) {
 			n := open(t, cfg)
 			bootstrap(t, n)
 			for range 20 {
-				if _, err := n.Apply(t.Context(), padded(1, mebi/8)); err != nil {
+				if _, err := n.Apply(t.Context(), padded(1, mebi/8), ApplyOptions{}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -135,7 +135,7 @@ func TestFullDisk(t *testing.T) {
 			// rejected. Then fill it completely.
 			empty := fill(t, disk, 8*mebi)
 			remeasure(n)
-			if _, err := n.Apply(t.Context(), padded(1000, 0)); !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "8.0 MiB free, and a reserve of 12.0 MiB") {
+			if _, err := n.Apply(t.Context(), padded(1000, 0), ApplyOptions{}); !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "8.0 MiB free, and a reserve of 12.0 MiB") {
 				t.Errorf("Apply: %v", err)
 			}
 			empty()
@@ -147,7 +147,7 @@ func TestFullDisk(t *testing.T) {
 			empty()
 			await(t, n)
 			remeasure(n)
-			if _, err := n.Apply(t.Context(), padded(1, mebi)); err != nil {
+			if _, err := n.Apply(t.Context(), padded(1, mebi), ApplyOptions{}); err != nil {
 				t.Fatal(err)
 			}
 			// The 21 acknowledged writes each added 1, and must have been applied exactly once. The
@@ -156,7 +156,7 @@ func TestFullDisk(t *testing.T) {
 			if sum%1000 != 21 {
 				t.Errorf("with room: %d", sum)
 			}
-			if err := n.Snapshot(); err != nil && c.name != "a truncation" {
+			if err := n.TakeSnapshot(t.Context()); err != nil && c.name != "a truncation" {
 				t.Error(err)
 			}
 			restartOnFullDisk(t, n, cfg, disk, sum)
@@ -179,7 +179,7 @@ func restartOnFullDisk(t *testing.T, n *Node, cfg Config, disk string, want uint
 	if sum, _ := machine.state(); sum != want {
 		t.Errorf("after the restart: %d, want %d", sum, want)
 	}
-	if _, err := n.Apply(t.Context(), padded(1, 0)); err != nil {
+	if _, err := n.Apply(t.Context(), padded(1, 0), ApplyOptions{}); err != nil {
 		t.Error(err)
 	}
 }

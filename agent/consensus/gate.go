@@ -14,7 +14,7 @@ type gate struct {
 	maxCount, maxBytes int
 
 	mu           sync.Mutex
-	closed       int // the number of leadership transfers and pauses in progress
+	closed       int // the number of leadership transfers in progress
 	count, bytes int
 	waiting      list.List     // of *ticket
 	rejecting    chan struct{} // closed while waiting commands must fail; see reject

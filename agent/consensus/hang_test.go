@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/internal/attempt"
 )
 
 // A write stops waiting for a hung disk only if it can be repeated at another leader.
@@ -42,17 +42,17 @@ func TestWriteGivesUpOnHungDisk(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				ctx := t.Context()
+				var write ApplyOptions
 				if c.hasID {
-					ctx = attempt.With(ctx, attempt.First())
+					write.Attempt = attempt.First(attempt.Ordinary)
 				}
-				if _, err := leader.Apply(ctx, number(1)); err != nil {
+				if _, err := leader.Apply(t.Context(), number(1), write); err != nil {
 					t.Fatal(err)
 				}
 
 				release := d.block()
 				defer release()
-				o := <-begin(func() error { _, err := leader.Apply(ctx, number(2)); return err })
+				o := <-begin(func() error { _, err := leader.Apply(t.Context(), number(2), write); return err })
 				isFault(t, "Apply", o.err, ErrTimeout, "the disk is unresponsive")
 				if o.took != c.want || !errors.Is(o.err, ErrUncertain) {
 					t.Errorf("got %v after %v, want an unknown outcome after %v", o.err, o.took, c.want)

@@ -33,11 +33,13 @@ func restoredData(t *testing.T) (dir string, in Inspection) {
 	return dir, in
 }
 
-// restoreCount restores a snapshot of a state machine that has applied count numbers.
+// restoreCount restores a snapshot of a state machine that has applied count numbers. It
+// bypasses the log, as early releases did.
 func restoreCount(t *testing.T, n *Node, count uint64) {
 	t.Helper()
 	data := string(append(number(100), number(count)...))
-	if err := n.RestoreSnapshot(t.Context(), 2, 1, strings.NewReader(data), int64(len(data))); err != nil {
+	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: 2, Term: 1, Size: int64(len(data))}
+	if err := n.raft.Restore(meta, strings.NewReader(data), 0); err != nil {
 		t.Fatal(err)
 	}
 }

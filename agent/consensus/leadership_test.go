@@ -15,7 +15,7 @@ func depose(t *testing.T, n *Node) {
 	if err := n.AddVoter(t.Context(), "unreachable"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.Apply(t.Context(), number(1)); !errors.Is(err, ErrLeadershipLost) || !errors.Is(err, ErrUncertain) {
+	if _, err := n.Apply(t.Context(), number(1), ApplyOptions{}); !errors.Is(err, ErrLeadershipLost) || !errors.Is(err, ErrUncertain) {
 		t.Fatalf("Apply without a quorum: %v", err)
 	}
 	synctest.Wait()
@@ -48,7 +48,7 @@ func TestHaltedServerDoesNotLead(t *testing.T) {
 		bootstrap(t, n)
 		applied := n.applied.index.Load()
 		halted.Store(true)
-		if _, err := n.Apply(t.Context(), number(1)); err != nil {
+		if _, err := n.Apply(t.Context(), number(1), ApplyOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		if got := n.applied.index.Load(); got != applied {

@@ -2,8 +2,6 @@ package consensus
 
 import (
 	"time"
-
-	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 )
 
 const (
@@ -28,9 +26,6 @@ const (
 	// DefaultTrailingLogs is how many entries stay in the log after a snapshot has covered them, so
 	// that a follower that lags slightly does not need the snapshot.
 	DefaultTrailingLogs = 10240
-
-	// RetainedSnapshots is how many snapshots are kept, unless disk space is low.
-	RetainedSnapshots = storage.RetainedSnapshots
 
 	// MaxCommandBytes is the size limit of a command. A command cannot be split, so it must reach a
 	// follower in one request, within the deadline for its size.
@@ -57,9 +52,6 @@ const (
 	// DrainTimeout is how long Stop waits for pending Raft calls to finish, and then again for Raft
 	// to shut down. Both steps take milliseconds unless the disk hangs or the quorum is lost.
 	DrainTimeout = 5 * time.Second
-
-	// LockTimeout is how long Open waits for another process to release its lock on the Raft data.
-	LockTimeout = storage.LockTimeout
 
 	// DefaultReserve is the free space, in bytes, that is kept for Raft's own records, such as
 	// votes, a new leader's first entries and snapshots. Commands are rejected before they would

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 	"time"
 
@@ -58,7 +57,7 @@ type Peer struct {
 // this server is the cluster's only voter, it starts an election immediately.
 //
 // Open returns an error that names the file if the stored data is damaged, is not writable, or is
-// still locked after LockTimeout. It never discards such data to start with an empty state. After
+// still locked after a second. It never discards such data to start with an empty state. After
 // any error other than an invalid configuration, Open closes cfg.Stream.
 func Open(cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
@@ -275,9 +274,6 @@ func (n *Node) Peers() []Peer {
 // or zero if there is none.
 func (n *Node) PeersIndex() uint64 { return n.stores.entries.configurations.index() }
 
-// Snapshot is [Node.TakeSnapshot] without a context.
-func (n *Node) Snapshot() error { return n.TakeSnapshot(context.Background()) }
-
 // TakeSnapshot takes a snapshot now and compacts the log. It does nothing if no entry has been
 // applied yet. If ctx is done first, TakeSnapshot returns an error, but the snapshot continues in
 // the background.
@@ -293,65 +289,6 @@ func (n *Node) TakeSnapshot(ctx context.Context) error {
 		return fmt.Errorf("cannot take a snapshot: %w", err)
 	}
 	return err
-}
-
-// RestoreSnapshot replaces the state of all servers with a snapshot of size bytes that it reads
-// from r, and returns when a quorum has the new state. It works only on the leader. index and term
-// are those of the snapshot. The restored state gets an index that is higher than index and than
-// every index in use. The cluster's configuration does not change. Commands in flight fail with an
-// error that matches [ErrUncertain].
-//
-// The leader replaces its own state before any follower has the snapshot. If it loses leadership in
-// between, it cannot follow the next leader; see [Node.Forked]. The safe way to replace the state
-// is a command in the log, so this method is used only while servers of earlier releases are
-// present.
-//
-// The caller must first verify that the state machine can restore the snapshot, because Raft ends
-// the process if the restore fails.
-func (n *Node) RestoreSnapshot(ctx context.Context, index, term uint64, r io.Reader, size int64) error {
-	if !n.Leading() {
-		return n.withFault(ErrNotLeader)
-	}
-	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: index, Term: term, Size: size}
-	// Raft may still be reading when ctx ends this call. It must not use r after that, because r
-	// belongs to the caller again.
-	source := &revocableReader{from: r}
-	defer source.revoke()
-	err := n.await(ctx, 0, func() error {
-		err, _ := translateError(n.raft.Restore(meta, source, 0))
-		if err != nil && !errors.Is(err, ErrUncertain) {
-			// Raft replaces the state before the log and the followers confirm the restore, so the
-			// restore may have taken effect despite the error.
-			err = fmt.Errorf("%w: %w", err, ErrUncertain)
-		}
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("cannot restore the snapshot: %w", n.withFault(err))
-	}
-	return nil
-}
-
-// revocableReader wraps a reader, and stops using it once revoke is called.
-type revocableReader struct {
-	mu   sync.Mutex
-	from io.Reader
-}
-
-// Read reads from the wrapped reader, or returns context.Canceled after revoke.
-func (r *revocableReader) Read(data []byte) (int, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.from == nil {
-		return 0, context.Canceled
-	}
-	return r.from.Read(data)
-}
-
-func (r *revocableReader) revoke() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.from = nil
 }
 
 // Stop shuts the node down gracefully. It waits for pending calls to finish, and then closes Raft,

@@ -137,7 +137,7 @@ func await(t testing.TB, n *Node) {
 func apply(t testing.TB, n *Node, count int) {
 	t.Helper()
 	for i := range count {
-		if _, err := n.Apply(context.Background(), number(uint64(i+1))); err != nil {
+		if _, err := n.Apply(context.Background(), number(uint64(i+1)), ApplyOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -200,7 +200,7 @@ func TestReplayAfterRestart(t *testing.T) {
 	if sum, count := machine.state(); sum != 5050 || count != 100 {
 		t.Errorf("after the restart: sum %d of %d numbers", sum, count)
 	}
-	if answer, err := n.Apply(t.Context(), number(7)); err != nil || answer != uint64(5057) {
+	if answer, err := n.Apply(t.Context(), number(7), ApplyOptions{}); err != nil || answer != uint64(5057) {
 		t.Errorf("Apply: %v, %v", answer, err)
 	}
 }
@@ -213,7 +213,7 @@ func TestSnapshotTruncatesAndRestores(t *testing.T) {
 	n := open(t, cfg)
 	bootstrap(t, n)
 	apply(t, n, 100)
-	if err := n.Snapshot(); err != nil {
+	if err := n.TakeSnapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	first, err := n.stores.log.FirstIndex()
@@ -268,10 +268,10 @@ func TestStopped(t *testing.T) {
 			apply(t, n, 1)
 			stop(t, n)
 			stop(t, n)
-			_, applied := n.Apply(t.Context(), number(1))
+			_, applied := n.Apply(t.Context(), number(1), ApplyOptions{})
 			_, bootstrapped := n.Bootstrap()
 			for call, err := range map[string]error{
-				"Apply": applied, "Bootstrap": bootstrapped, "Verify": n.Verify(t.Context()), "Snapshot": n.Snapshot(),
+				"Apply": applied, "Bootstrap": bootstrapped, "Verify": n.Verify(t.Context()), "Snapshot": n.TakeSnapshot(t.Context()),
 				"WaitLeader":  n.WaitLeader(t.Context()),
 				"WhileLeader": n.WhileLeader(t.Context(), func(context.Context) error { return errors.New("called") }),
 			} {
@@ -302,7 +302,7 @@ func TestStopUnderLoad(t *testing.T) {
 				for range 20 {
 					callers.Go(func() {
 						for {
-							_, err := n.Apply(t.Context(), number(1))
+							_, err := n.Apply(t.Context(), number(1), ApplyOptions{})
 							verified := n.Verify(t.Context())
 							if err != nil {
 								if !errors.Is(err, ErrStopped) || errors.Is(err, ErrUncertain) {
@@ -342,7 +342,7 @@ func TestStopHanging(t *testing.T) {
 	}
 	result := make(chan error, 1)
 	go func() {
-		_, err := n.Apply(context.Background(), number(1))
+		_, err := n.Apply(context.Background(), number(1), ApplyOptions{})
 		result <- err
 	}()
 	for n.raft.AppliedIndex() < 4 { // until Raft has queued the entries for the state machine
@@ -402,7 +402,7 @@ func TestNotLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := open(t, alone("", new(counter)))
 		defer stop(t, n)
-		if _, err := n.Apply(t.Context(), number(1)); !errors.Is(err, ErrNotLeader) {
+		if _, err := n.Apply(t.Context(), number(1), ApplyOptions{}); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("Apply: %v", err)
 		}
 		if err := n.Verify(t.Context()); !errors.Is(err, ErrNotLeader) {
@@ -436,17 +436,17 @@ func TestApplyLimits(t *testing.T) {
 		if err := n.Verify(t.Context()); !errors.Is(err, ErrNotReady) {
 			t.Errorf("Verify before the first barrier: %v", err)
 		}
-		if _, err := n.Apply(t.Context(), make([]byte, MaxCommandBytes+1)); !errors.Is(err, ErrTooLarge) {
+		if _, err := n.Apply(t.Context(), make([]byte, MaxCommandBytes+1), ApplyOptions{}); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("a large command: %v", err)
 		}
 		start := time.Now()
-		_, err := n.Apply(t.Context(), number(1))
+		_, err := n.Apply(t.Context(), number(1), ApplyOptions{})
 		if !errors.Is(err, ErrTimeout) || !errors.Is(err, ErrUncertain) || time.Since(start) != ApplyTimeout {
 			t.Errorf("a command that is not applied: %v after %v", err, time.Since(start))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err = n.Apply(ctx, number(1))
+		_, err = n.Apply(ctx, number(1), ApplyOptions{})
 		if !errors.Is(err, ErrTimeout) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a command whose context ends: %v", err)
 		}

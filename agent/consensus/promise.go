@@ -64,8 +64,7 @@ func (p promise) mark() []byte {
 }
 
 // promisedTimeout decodes the timeout that [promise.mark] has encoded in a heartbeat response.
-// Earlier releases send no timeout, but refuse to vote for at least BaseTimeout, so that is the
-// default.
+// Every server refuses to vote for at least BaseTimeout, so that is the default.
 func promisedTimeout(mark []byte) time.Duration {
 	if value, ok := strings.CutPrefix(string(mark), timeoutMark); ok && len(value) == 8 {
 		return time.Duration(binary.BigEndian.Uint64([]byte(value)))

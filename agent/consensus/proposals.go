@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/internal/attempt"
 )
 
 // proposals tracks commands from their admission until Raft completes them, even if their callers
@@ -33,7 +33,7 @@ type proposal struct {
 // newProposal returns a proposal for a command, with the time at which the command's client may
 // give up. That time is the expiry of a if another agent has set one, or else the deadline of ctx,
 // or else ApplyTimeout from now.
-func newProposal(ctx context.Context, a *attempt.Attempt) *proposal {
+func newProposal(ctx context.Context, a attempt.Attempt) *proposal {
 	p := &proposal{queued: make(chan struct{}), done: make(chan struct{})}
 	if a.Inherited() {
 		p.due = a.Expiry.Earliest()

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/internal/attempt"
 )
 
 // A new command waits for an overdue one, even if the overdue command's goroutine is paused between
@@ -18,7 +18,7 @@ func TestCommandDoesNotOvertakeAnOverdueOne(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var q proposals
 			lasting := func(d time.Duration) *proposal {
-				return newProposal(t.Context(), &attempt.Attempt{Expiry: attempt.Now().Add(d)})
+				return newProposal(t.Context(), attempt.Attempt{Expiry: attempt.Now().Add(d)})
 			}
 			paused, late := lasting(time.Second), lasting(time.Second)
 			if !q.admit(paused) || !q.admit(lasting(time.Minute)) {

@@ -126,7 +126,7 @@ func randomHistory(t *testing.T, dir string, seed uint64) {
 					this := next
 					mu.Unlock()
 					short, cancel := context.WithTimeout(ctx, time.Second)
-					_, err := n.Apply(short, number(this))
+					_, err := n.Apply(short, number(this), ApplyOptions{})
 					cancel()
 					if err == nil {
 						mu.Lock()

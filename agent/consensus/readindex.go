@@ -41,8 +41,8 @@ func (n *Node) WaitCommitted(ctx context.Context) error {
 }
 
 // visibleIndex returns the highest index whose effects a client may have seen. That is usually the
-// commit index. The applied index can be higher, because [Node.RestoreSnapshot] changes the state
-// before the restore is committed.
+// commit index. The applied index can be higher, because Raft does not advance its commit index when
+// it loads a snapshot.
 func (n *Node) visibleIndex() uint64 { return max(n.raft.CommitIndex(), n.applied.index.Load()) }
 
 // WaitApplied waits until the state machine has applied all entries up to index. It returns

@@ -74,13 +74,8 @@ func configurationOf(peers []Peer) raft.Configuration {
 // committed entries.
 type Recoverable interface {
 	raft.BatchingFSM
-	// RecoverySnapshot is called instead of Snapshot when a peers file is applied.
-	RecoverySnapshot() (raft.FSMSnapshot, error)
-}
-
-// forkable is an optional interface of a [Recoverable] state machine that needs the time of a
-// recovery. If it is implemented, ForkAt is called with that time instead of RecoverySnapshot.
-type forkable interface {
+	// ForkAt is called instead of Snapshot when a peers file is applied. now is the time of the
+	// recovery.
 	ForkAt(now time.Time) raft.FSMSnapshot
 }
 
@@ -91,12 +86,7 @@ type recovering struct {
 	began time.Time
 }
 
-func (r recovering) Snapshot() (raft.FSMSnapshot, error) {
-	if machine, ok := r.Recoverable.(forkable); ok {
-		return machine.ForkAt(r.began), nil
-	}
-	return r.RecoverySnapshot()
-}
+func (r recovering) Snapshot() (raft.FSMSnapshot, error) { return r.ForkAt(r.began), nil }
 
 // recover replaces the Raft configuration with peers, after the cluster has permanently lost its
 // quorum. Every entry in the log then counts as committed. It replays the log into cfg.FSM, and

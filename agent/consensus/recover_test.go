@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -70,7 +71,7 @@ func TestRecovery(t *testing.T) {
 		m := gather(t, dir, three...)
 		leader := m.leader()
 		apply(t, leader.Node, 3)
-		if err := leader.Snapshot(); err != nil {
+		if err := leader.TakeSnapshot(context.Background()); err != nil {
 			t.Fatal(err)
 		}
 		apply(t, leader.Node, 2)
@@ -154,65 +155,6 @@ func TestBadPeersFile(t *testing.T) {
 	}
 }
 
-// A restored snapshot replaces the state of all servers.
-func TestRestoreSnapshot(t *testing.T) {
-	t.Parallel()
-	several(t, three, func(t *testing.T, m *members) {
-		leader := m.leader()
-		apply(t, leader.Node, 3)
-		m.agree(3, m.all...)
-		data := string(append(number(100), number(42)...))
-		err := leader.RestoreSnapshot(t.Context(), 1000, 1, strings.NewReader(data), int64(len(data)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		m.agree(42, m.all...)
-		leader = m.leader()
-		apply(t, leader.Node, 1)
-		m.agree(43, m.all...)
-		index, err := leader.ReadIndex(t.Context(), false)
-		if err != nil || index <= 1000 {
-			t.Errorf("committed %d, %v", index, err)
-		}
-		for _, one := range m.all {
-			if err := one.WaitApplied(t.Context(), index); err != nil {
-				t.Error(err)
-			}
-		}
-		err = m.others(leader)[0].RestoreSnapshot(t.Context(), 2000, 1, strings.NewReader(data), int64(len(data)))
-		if !errors.Is(err, ErrNotLeader) {
-			t.Errorf("on a follower: %v", err)
-		}
-		err = leader.RestoreSnapshot(t.Context(), 2000, 1, strings.NewReader(data[:3]), int64(len(data)))
-		if err == nil {
-			t.Error("restored a snapshot that is too short")
-		}
-		m.leader()
-	})
-}
-
-// The leader serves a restored state before the followers have it. A later read on a follower must
-// then wait for the restored state, instead of returning the earlier one.
-func TestReadAfterARestore(t *testing.T) {
-	t.Parallel()
-	several(t, three, func(t *testing.T, m *members) {
-		leader := m.leader()
-		apply(t, leader.Node, 3)
-		m.agree(3, m.all...)
-		m.net.Isolate(leader.cfg.ID)
-		data := string(append(number(100), number(42)...))
-		restore := begin(func() error {
-			return leader.RestoreSnapshot(t.Context(), 1000, 1, strings.NewReader(data), int64(len(data)))
-		})
-		m.until("the leader has the state", time.Second, func() bool { _, count := leader.machine.state(); return count == 42 })
-		if index, err := leader.ReadIndex(t.Context(), false); err != nil || index <= 1000 {
-			t.Errorf("others may answer when they have applied entry %d (%v)", index, err)
-		}
-		m.net.Heal()
-		<-restore
-	})
-}
-
 // A leader does not adopt a new configuration that it has failed to store.
 func TestConfigurationCannotBeStored(t *testing.T) {
 	t.Parallel()
@@ -252,7 +194,7 @@ func TestFollowerCutsAndCannotStore(t *testing.T) {
 		m.agree(1, m.all...)
 		m.net.Isolate(leader.cfg.ID)
 		for range 3 { // entries that no other server receives
-			begin(func() error { _, err := leader.Apply(t.Context(), number(1000)); return err })
+			begin(func() error { _, err := leader.Apply(t.Context(), number(1000), ApplyOptions{}); return err })
 		}
 		next := m.leader(m.others(leader)...)
 		apply(t, next.Node, 2)

@@ -48,7 +48,7 @@ func TestTuneIsHeededByTheNextSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 20 {
-		if _, err := n.Apply(t.Context(), number(1)); err != nil {
+		if _, err := n.Apply(t.Context(), number(1), ApplyOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -281,7 +281,7 @@ func TestTransferLeadership(t *testing.T) {
 			if i%2 == 0 {
 				to = m.others(leader)[0].cfg.ID
 			}
-			if _, err := m.others(leader)[0].Apply(t.Context(), number(1)); !errors.Is(err, ErrNotLeader) {
+			if _, err := m.others(leader)[0].Apply(t.Context(), number(1), ApplyOptions{}); !errors.Is(err, ErrNotLeader) {
 				t.Errorf("a follower applies: %v", err)
 			}
 			if err := m.others(leader)[0].TransferLeadership(t.Context(), ""); !errors.Is(err, ErrNotLeader) {
@@ -493,7 +493,7 @@ func TestLeaderAppliesLast(t *testing.T) {
 		leader.machine.mu.Unlock()
 		written := make(chan error, 1)
 		go func() {
-			_, err := leader.Apply(t.Context(), number(7))
+			_, err := leader.Apply(t.Context(), number(7), ApplyOptions{})
 			written <- err
 		}()
 		m.until("a follower has applied it", 5*time.Second, func() bool {
@@ -663,7 +663,7 @@ func TestDiskOfLeaderHangs(t *testing.T) {
 		leader := m.leader()
 		apply(t, leader.Node, 1)
 		release := leader.disk.block()
-		write := begin(func() error { _, err := leader.Apply(t.Context(), number(0)); return err }) // this write may take effect despite its error
+		write := begin(func() error { _, err := leader.Apply(t.Context(), number(0), ApplyOptions{}); return err }) // this write may take effect despite its error
 		took := m.until("it does not lead", 3*time.Second, func() bool { return !leader.Leading() })
 		next := m.leader(m.others(leader)...)
 		t.Logf("it said so after %v", took)

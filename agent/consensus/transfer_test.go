@@ -229,7 +229,7 @@ func TestWritesDuringTransfer(t *testing.T) {
 		writes := make(chan error, 200)
 		go func() {
 			for range cap(writes) {
-				go func() { _, err := leader.Apply(t.Context(), number(1)); writes <- err }()
+				go func() { _, err := leader.Apply(t.Context(), number(1), ApplyOptions{}); writes <- err }()
 				time.Sleep(time.Millisecond)
 			}
 		}()
@@ -258,7 +258,7 @@ func TestTransferRejectsWaitingWritesBeforeElection(t *testing.T) {
 		defer m.stop()
 		target := m.others(leader)[0]
 		defer target.disk.block()()
-		write := func() error { _, err := leader.Apply(t.Context(), number(1)); return err }
+		write := func() error { _, err := leader.Apply(t.Context(), number(1), ApplyOptions{}); return err }
 		leader.gate.close()
 		defer leader.gate.open()
 		waiting := begin(write)
@@ -320,7 +320,7 @@ func TestConfiguredFaults(t *testing.T) {
 			defer stop(t, n)
 			bootstrap(t, n)
 			failing.Store(true)
-			_, err := n.Apply(t.Context(), number(1))
+			_, err := n.Apply(t.Context(), number(1), ApplyOptions{})
 			isFault(t, "Apply", err, ErrStore, broken.Error())
 			failing.Store(false)
 			await(t, n)

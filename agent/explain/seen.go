@@ -46,6 +46,11 @@ func (s *intersectedLookup) through(own dnsserver.Lookup) dnsserver.Lookup {
 	return s
 }
 
+// TryRead implements [dnsserver.Lookup]. It leaves every query to Read.
+func (*intersectedLookup) TryRead(mvcc.ReadOptions, any) (any, mvcc.Meta, bool) {
+	return nil, mvcc.Meta{}, false
+}
+
 // Read implements [dnsserver.Lookup].
 func (s *intersectedLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	key := fmt.Sprintf("%q %T%+v", o.Datacenter, q, q)

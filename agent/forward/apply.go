@@ -37,7 +37,7 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 	}
 	var body []byte
 	err = s.sendWrite(ctx, method.Command, func(ctx context.Context, id string) (err error) {
-		body, err = s.Calls.Apply(ctx, id, &rpc.ApplyRequest{From: s.ID, Token: o.Token, Command: command})
+		body, err = s.Calls.Apply(ctx, id, &rpc.ApplyRequest{From: s.ID, Token: o.Token, Attempt: o.Attempt, Command: command})
 		return err
 	})
 	if err != nil {
@@ -53,13 +53,13 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 
 // Operate sends an encoded RPC that has side effects to any server, and returns the response. Like
 // [Store.Apply], it retries only if the RPC certainly had no effect.
-func (s *Store) Operate(ctx context.Context, query []byte) ([]byte, error) {
-	if err := s.admit(ctx, mvcc.ReadOptions{Token: mvcc.TokenOf(ctx)}); err != nil {
+func (s *Store) Operate(ctx context.Context, token string, query []byte) ([]byte, error) {
+	if err := s.admit(ctx, mvcc.ReadOptions{Token: token}); err != nil {
 		return nil, err
 	}
 	var body []byte
 	err := s.sendWrite(ctx, method.Change, func(ctx context.Context, id string) (err error) {
-		body, err = s.Call(ctx, id, query)
+		body, err = s.CallFor(ctx, id, mvcc.WriteOptions{Token: token}, query)
 		return err
 	})
 	return body, err
@@ -187,8 +187,8 @@ func (s *Store) hasLeader(ctx context.Context, id string) error {
 
 // ApplyAt executes an encoded command on the leader. An error with code [mvcc.NoLeader] means that
 // it certainly had no effect.
-func (s *Store) ApplyAt(ctx context.Context, leader, token string, command []byte) (state.Result, error) {
-	body, err := s.Calls.Apply(ctx, leader, &rpc.ApplyRequest{From: s.ID, Token: token, Forwarded: true, Command: command})
+func (s *Store) ApplyAt(ctx context.Context, leader string, o mvcc.WriteOptions, command []byte) (state.Result, error) {
+	body, err := s.Calls.Apply(ctx, leader, &rpc.ApplyRequest{From: s.ID, Token: o.Token, Forwarded: true, Attempt: o.Attempt, Command: command})
 	if err == nil {
 		return state.DecodeResult(body)
 	}
@@ -219,10 +219,15 @@ func (s *Store) Committed(ctx context.Context, leader string, confirmed bool) (u
 	return binary.BigEndian.Uint64(body), nil
 }
 
-// Call sends an encoded RPC to one server, without retries.
+// Call sends an encoded RPC that needs no ACL token to one server, without retries.
 func (s *Store) Call(ctx context.Context, to string, query []byte) ([]byte, error) {
+	return s.CallFor(ctx, to, mvcc.WriteOptions{}, query)
+}
+
+// CallFor is like [Store.Call], but passes on the token and the expiry of the caller in o.
+func (s *Store) CallFor(ctx context.Context, to string, o mvcc.WriteOptions, query []byte) ([]byte, error) {
 	var body []byte
-	r := rpc.QueryRequest{From: s.ID, Token: mvcc.TokenOf(ctx), Forwarded: true, Expires: method.Expires(query), Query: query}
+	r := rpc.QueryRequest{From: s.ID, Token: o.Token, Forwarded: true, Expires: method.Expires(query), Attempt: o.Attempt, Query: query}
 	err := s.Calls.Query(ctx, to, &r, func(got rpc.Reply) error {
 		body = append(body, got.Body...)
 		return nil
@@ -240,8 +245,8 @@ func (s *Store) Uncertain(ctx context.Context, id string, err error) error {
 	return &mvcc.Error{Code: mvcc.Timeout, Text: s.describeFailure(ctx, id, err) + ": the change " + mvcc.TextUncertain + ", so read it back before retrying"}
 }
 
-// UncertainCall is like [Store.Uncertain] for the error of [Store.Call]. It also reports an unknown
-// outcome if the server was stopping, because a stopping server aborts calls that may already have
+// UncertainCall is like [Store.Uncertain] for the error of [Store.CallFor]. It also reports an
+// unknown outcome if the server was stopping, because a stopping server aborts calls that may already have
 // taken effect.
 func (s *Store) UncertainCall(ctx context.Context, id string, err error) error {
 	switch {

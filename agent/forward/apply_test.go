@@ -247,7 +247,7 @@ func TestForwardedWriteIsUncertain(t *testing.T) {
 	for _, cause := range []error{&rpc.Silence{To: "leader", For: time.Second}, context.DeadlineExceeded, io.ErrUnexpectedEOF} {
 		s := newStore(twoServers{}, testHold)
 		s.Calls = &brokenCaller{which: "leader", err: cause}
-		if _, err := s.ApplyAt(t.Context(), "leader", "", nil); mvcc.CodeOf(err) != mvcc.Timeout {
+		if _, err := s.ApplyAt(t.Context(), "leader", mvcc.WriteOptions{}, nil); mvcc.CodeOf(err) != mvcc.Timeout {
 			t.Errorf("%v: got %v with the code %v", cause, err, mvcc.CodeOf(err))
 		}
 	}
@@ -320,7 +320,7 @@ func TestResponsesReachTheCaller(t *testing.T) {
 		if index, err := s.Committed(t.Context(), "a", false); index != 42 || err != nil {
 			t.Errorf("Committed returned %d, %v", index, err)
 		}
-		if body, err := s.Operate(t.Context(), nil); len(body) != 8 || err != nil {
+		if body, err := s.Operate(t.Context(), "", nil); len(body) != 8 || err != nil {
 			t.Errorf("Operate returned %v, %v", body, err)
 		}
 		rejection, err := state.EncodeResult(state.Result{Err: &mvcc.Error{Code: mvcc.Invalid, Text: "rejected"}})

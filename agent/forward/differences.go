@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// errNoDifferences means that the server could not send differences, for example because it runs an
-// earlier release. The caller must request the whole result instead.
+// errNoDifferences means that the server sent no differences that fit the cached result. The caller
+// must request the whole result instead.
 var errNoDifferences = errors.New("the server sent no usable differences")
 
 // wantsDifferences reports whether a client agent should request only the differences from its

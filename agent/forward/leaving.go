@@ -8,14 +8,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// OwnPool is a [Pool] that also knows when the catalog may lack this agent's own instances.
-type OwnPool interface {
-	// Leaving reports whether this agent is leaving the cluster. The servers then remove its
-	// instances from the catalog, even if the agent is only restarting.
-	Leaving() bool
-	// Expects reports whether this agent has instances of a service, and has joined so recently
-	// that they may not be in the catalog yet.
-	Expects(service string) bool
+// Reader evaluates queries of the replicated state.
+type Reader = discovery.Reader
+
+// AsSubscribed describes the servers to a client agent's discovery cache, whose blocking queries
+// share the Store's subscription.
+func (s *Store) AsSubscribed() discovery.Servers {
+	return discovery.Servers{Subscribed: true, Scale: s.scaled}
 }
 
 // Settled is a Reader that does not report a service as empty while the catalog may lack this
@@ -41,13 +40,9 @@ func (s Settled) check(o mvcc.ReadOptions, q, value any, meta mvcc.Meta, err err
 // mayBeFalselyEmpty reports whether value, the result of q, may be empty only because this agent is
 // joining or leaving the cluster.
 func (s *Store) mayBeFalselyEmpty(q, value any) bool {
-	own, ok := s.Pool.(OwnPool)
-	if !ok {
-		return false
-	}
-	if own.Leaving() {
+	if s.Pool.Leaving() {
 		return discovery.FindsNone(value)
 	}
 	service, ok := q.(*health.ServiceQuery)
-	return ok && discovery.IsEmpty(value) && own.Expects(service.Service)
+	return ok && discovery.IsEmpty(value) && s.Pool.Expects(service.Service)
 }

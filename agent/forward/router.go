@@ -19,6 +19,12 @@ import (
 type Pool interface {
 	Servers() []gossip.Member
 	RTT(name string) (time.Duration, bool)
+	// Leaving reports whether this agent is leaving the cluster. The servers then remove its
+	// instances from the catalog, even if the agent is only restarting.
+	Leaving() bool
+	// Expects reports whether this agent has instances of a service, and has joined so recently
+	// that they may not be in the catalog yet.
+	Expects(service string) bool
 }
 
 // Router chooses the order in which this agent tries the servers. Near servers come first, and

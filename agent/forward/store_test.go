@@ -36,6 +36,9 @@ func (twoServers) Servers() []gossip.Member {
 
 func (twoServers) RTT(string) (time.Duration, bool) { return 0, false }
 
+func (twoServers) Leaving() bool       { return false }
+func (twoServers) Expects(string) bool { return false }
+
 // deafCaller is a fake Caller whose servers never respond.
 type deafCaller struct{}
 

@@ -94,8 +94,6 @@ func messages() []message {
 		{kind: kindProbeRequest, time: 3, name: "a", incarnation: 4, from: "b"},
 		{kind: kindReport, time: 3, name: "a", incarnation: 4, from: "b"},
 		{kind: kindHeard, time: 3, name: "a", incarnation: 4, from: "b"},
-		{kind: kindWitnessRequest, time: 4, name: "a", incarnation: 4, from: "b"},
-		{kind: kindSilent, time: 5, name: "a", incarnation: 4, from: "b"},
 		{kind: kindLeaveAck, time: 6, name: "a", incarnation: 4, from: "b"},
 		{kind: kindCluster, time: 7, name: "a", incarnation: 4, from: "b"},
 	}

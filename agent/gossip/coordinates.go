@@ -14,8 +14,7 @@ type Coordinate = coordinate.Coordinate
 
 // ackSize is the length of the payload in the response (ack) to a ping: the random number that
 // identifies the sender's process (its incarnation), followed by the vector, height, adjustment and
-// error of its coordinate. Agents of older releases send only the incarnation, and ignore a longer
-// payload entirely.
+// error of its coordinate.
 const ackSize = 8 + 8*(dimensions+3)
 
 // dimensions is the length of a coordinate's vector.

@@ -29,8 +29,7 @@ type snapshotFile struct {
 	Saved   time.Time        `json:"saved"`
 	Clock   uint64           `json:"clock"`
 	Members []snapshotMember `json:"members"`
-	// Reaped lists failed servers that are no longer members, but are still searched for. Releases
-	// up to 0.5 ignore the field.
+	// Reaped lists failed servers that are no longer members, but are still searched for.
 	Reaped []snapshotMember `json:"reaped,omitempty"`
 	// Name and ID are those of the member that wrote the file, for [SavedNames].
 	Name string `json:"name,omitempty"`

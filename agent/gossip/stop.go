@@ -6,9 +6,7 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// eventStopping is the kind of the notice that [Pool.AnnounceStop] sends. The announcement is a
-// notice rather than a new type of message, because release 0.7 ignores unknown notices but logs a
-// warning for an unknown message type.
+// eventStopping is the kind of the notice that [Pool.AnnounceStop] sends.
 const eventStopping byte = 0xFF
 
 // AnnounceStop tells the servers that this member is about to stop without leaving. The servers
@@ -16,7 +14,7 @@ const eventStopping byte = 0xFF
 // several seconds.
 //
 // The notice is sent twice and is not acknowledged, so that stopping never waits for the network.
-// If both packets are lost, or if the servers run release 0.7, the stop counts as a crash.
+// If both packets are lost, the stop counts as a crash.
 func (p *Pool) AnnounceStop() {
 	p.table.mu.Lock()
 	servers, leaving := addresses(p.table.servers.alive(p.self.name)), p.table.leaving

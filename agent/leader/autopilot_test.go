@@ -450,7 +450,6 @@ func TestVotersDoNotChangeDuringADispute(t *testing.T) {
 		s := &servers{voters: map[string]bool{"s1": true, "s2": true, "s3": true, "s4": true, "s5": true, "s6": false}}
 		d := newWorld(t).deps()
 		d.Raft, d.Autopilot, d.Initial = s, &Autopilot{}, state.DefaultAutopilot()
-		d.MayPropose = func(int) bool { return true }
 		d.MayRemove = s.mayRemove
 		d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: hashes["s1"]} }
 		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Sum, error) {

@@ -25,7 +25,7 @@ func (d *Deps) watchClock(ctx context.Context) {
 	tick := time.NewTicker(clockInterval)
 	defer tick.Stop()
 	for {
-		if err := unlessOutdated(d.checkClock(ctx)); err != nil && ctx.Err() == nil {
+		if err := d.checkClock(ctx); err != nil && ctx.Err() == nil {
 			d.Logger.Debug("cannot update the state's clock settings, will retry", "error", err)
 		}
 		select {

@@ -5,9 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // The leader stores a node's network coordinate again once it has moved by farMove, in seconds of
@@ -26,7 +24,6 @@ func (d *Deps) writeCoordinates(ctx context.Context) {
 	}
 	next := time.NewTimer(firstCoordinates)
 	defer next.Stop()
-	upgrading := false // the wait for an upgrade has been logged
 	for round := 1; ; round++ {
 		select {
 		case <-ctx.Done():
@@ -42,18 +39,7 @@ func (d *Deps) writeCoordinates(ctx context.Context) {
 		if len(moved) == 0 && round > 1 { // not in the first round: other nodes may be about to join
 			moved = d.loneCoordinate()
 		}
-		if len(moved) == 0 || (d.MayPropose != nil && !d.MayPropose(state.CoordinateVersion)) {
-			continue
-		}
-		err := d.applyCoordinates(ctx, moved)
-		switch refused := mvcc.CodeOf(err) == mvcc.NotUpgraded; {
-		case err == nil:
-			upgrading = false
-		case ctx.Err() != nil, refused && upgrading:
-		case refused:
-			d.Logger.Info("network coordinates will be stored once all servers are upgraded", "reason", err)
-			upgrading = true
-		default:
+		if err := d.applyCoordinates(ctx, moved); err != nil && ctx.Err() == nil {
 			d.Logger.Warn("cannot store network coordinates", "error", err)
 		}
 	}

@@ -1,9 +1,6 @@
 package leader
 
 import (
-	"bytes"
-	"log/slog"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,25 +9,18 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Coordinates are stored when they are new or have moved, and small moves are stored later. None is
-// stored while a server is too old to apply the command.
+// Coordinates are stored when they are new or have moved, and small moves are stored later.
 func TestCoordinatesAreWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, machine: state.NewMachine()}
 		for _, name := range []string{"n1", "n2", "n3"} {
 			w.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: name, Address: "10.0.0.1"}}})
 		}
-		var mu sync.Mutex // guards both
-		old, found := true, map[string]float64{}
+		var mu sync.Mutex // guards found
+		found := map[string]float64{}
 		d := w.deps()
-		d.MayPropose = func(version int) bool {
-			mu.Lock()
-			defer mu.Unlock()
-			return !old || version < state.CoordinateVersion
-		}
 		d.Coordinates = func() []catalog.Coordinate {
 			mu.Lock()
 			defer mu.Unlock()
@@ -46,8 +36,7 @@ func TestCoordinatesAreWritten(t *testing.T) {
 			after  time.Duration
 			want   int // the expected number of coordinates written
 		}{
-			{func() { found["n1"], found["n2"], found["n3"], found["nobody"] = 0.01, 0.02, 0, 1 }, time.Minute, 0},
-			{func() { old = false }, time.Minute, 2},
+			{func() { found["n1"], found["n2"], found["n3"], found["nobody"] = 0.01, 0.02, 0, 1 }, time.Minute, 2},
 			{func() {}, time.Hour, 0},
 			{func() { found["n1"] = 0.012 }, CoordinateInterval, 1},
 			{func() { found["n1"], found["n2"] = 0.0125, 0.02001 }, smallMoveRounds * CoordinateInterval, 1},
@@ -65,33 +54,6 @@ func TestCoordinatesAreWritten(t *testing.T) {
 			if written != step.want {
 				t.Errorf("step %d: %d coordinates are written, want %d", i, written, step.want)
 			}
-		}
-	})
-}
-
-// During an unfinished upgrade, the leader logs only once that it cannot store coordinates yet.
-func TestCoordinatesWaitForAnUpgradeInSilence(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, machine: state.NewMachine()}
-		w.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}}})
-		d := w.deps()
-		log := &bytes.Buffer{}
-		d.Logger = slog.New(slog.NewTextHandler(log, nil))
-		d.Coordinates = func() []catalog.Coordinate {
-			return []catalog.Coordinate{{Node: "n1", Vec: [catalog.Dimensions]float64{0.01}, Error: 1}}
-		}
-		w.failWith(&mvcc.Error{Code: mvcc.NotUpgraded, Text: "s3 is behind"})
-		go d.writeCoordinates(t.Context())
-		time.Sleep(time.Hour)
-		synctest.Wait()
-		if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "level=INFO") || !strings.Contains(text, "s3 is behind") {
-			t.Errorf("within an hour the log says:\n%s", text)
-		}
-		w.failWith(nil)
-		w.took()
-		time.Sleep(CoordinateInterval)
-		if got := w.took(); len(got) != 1 {
-			t.Errorf("after the upgrade %d commands are proposed, want one", len(got))
 		}
 	})
 }

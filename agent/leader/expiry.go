@@ -99,14 +99,6 @@ func (d *Deps) expireDelays(ctx context.Context) {
 		if delays = slices.DeleteFunc(slices.Clone(delays), lapsed); len(delays) == 0 {
 			return nil
 		}
-		return unlessOutdated(d.Apply(ctx, &kv.EndDelays{Delays: delays}))
+		return d.Apply(ctx, &kv.EndDelays{Delays: delays})
 	})
-}
-
-// unlessOutdated returns err, or nil if err only means that some server is too old for the command.
-func unlessOutdated(err error) error {
-	if mvcc.CodeOf(err) == mvcc.NotUpgraded {
-		return nil
-	}
-	return err
 }

@@ -14,7 +14,7 @@ import (
 // its state. If the voters disagree and no quorum agrees on a hash, no hash is written, and all
 // servers are reported as unhealthy.
 func (d *Deps) writeHashes(ctx context.Context) {
-	if d.MayPropose == nil {
+	if d.Check == nil {
 		return
 	}
 	tick := time.NewTicker(HashInterval)
@@ -27,11 +27,11 @@ func (d *Deps) writeHashes(ctx context.Context) {
 		case <-tick.C:
 		}
 		check := d.Check()
-		if check == nil || !d.MayPropose(state.HashVersion) {
+		if check == nil {
 			continue
 		}
 		decided, dissent := true, false
-		if d.HashAt != nil && d.MayPropose(state.HashPollVersion) {
+		if d.HashAt != nil {
 			decided, dissent = d.pollHashes(ctx, check)
 		}
 		if !decided || (check.Hash == last && !dissent) {
@@ -84,7 +84,7 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 // then, because that could give the wrong state a quorum, or cause a tie. inDispute polls the
 // servers again, because the last poll may be old, or may have been made by another leader.
 func (d *Deps) inDispute(ctx context.Context) bool {
-	if d.HashAt == nil || !d.MayPropose(state.HashPollVersion) {
+	if d.HashAt == nil {
 		return false
 	}
 	check := d.Check()

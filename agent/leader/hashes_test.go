@@ -43,7 +43,6 @@ func TestUnchangedHashIsLoggedOnlyAfterDissent(t *testing.T) {
 		common := mvcc.Sum{Lo: 1}
 		d := newWorld(t).deps()
 		d.Raft = &servers{voters: map[string]bool{"s1": true, "s2": true, "s3": true}}
-		d.MayPropose = func(int) bool { return true }
 		d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: common} }
 		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Sum, error) {
 			if id == "s3" && diverged.Load() {
@@ -71,18 +70,14 @@ func TestUnchangedHashIsLoggedOnlyAfterDissent(t *testing.T) {
 
 func TestHashIsLoggedOnceNothingPreventsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// In each of the first three rounds, something else keeps the leader from logging the hash.
+		// In each of the first two rounds, something else keeps the leader from logging the hash.
 		// These constants number the rounds.
-		const diverged, oldServer, writeFails, none = 1, 2, 3, 4
+		const diverged, writeFails, none = 1, 2, 3
 		began := time.Now()
 		round := func() int64 { return int64(time.Since(began) / HashInterval) }
 		var loggedIn atomic.Int64
 		d := newWorld(t).deps()
 		d.Raft = &servers{voters: map[string]bool{"s1": true}}
-		d.MayPropose = func(version int) bool { return version < state.HashPollVersion && round() != oldServer }
-		d.HashAt = func(context.Context, string, uint64) (mvcc.Sum, error) {
-			return mvcc.Sum{}, errors.New("this server is too old to report its hash")
-		}
 		d.Check = func() *state.CheckHash {
 			if round() == diverged {
 				return nil
@@ -107,7 +102,6 @@ func TestHashIsLoggedOnceNothingPreventsIt(t *testing.T) {
 func TestDisputeLastsUntilAQuorumAgrees(t *testing.T) {
 	d := newWorld(t).deps()
 	d.Raft, d.Autopilot = &servers{voters: map[string]bool{"0": true, "1": true, "2": true}}, &Autopilot{}
-	d.MayPropose = func(int) bool { return true }
 	d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: mvcc.Sum{Lo: 'a'}} }
 	for i, poll := range []struct {
 		hashes string // as in TestPrevailingHash

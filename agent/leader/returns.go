@@ -17,9 +17,8 @@ func (d *Deps) isReturning(m *gossip.Member) bool {
 }
 
 // awaitsSync reports whether a member's node must stay failed because the member has
-// [gossip.UnsyncedTag]. The catalog may then hold outdated results of the node's checks. Agents up
-// to release 0.11 never set the tag, and those of 0.12 set it only after a start. The rule also
-// applies to the leader's own node.
+// [gossip.UnsyncedTag]. The catalog may then hold outdated results of the node's checks. The rule
+// also applies to the leader's own node.
 func (d *Deps) awaitsSync(m *gossip.Member) bool {
 	return m.Tags[gossip.UnsyncedTag] != "" && d.hasLiveness(m.Name) && !d.isPassing(m.Name)
 }

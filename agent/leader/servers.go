@@ -172,7 +172,7 @@ type ServerStats struct {
 	Applied uint64 `json:",omitempty"`
 	// Trouble explains why the server cannot replicate or serve the state. It is normally empty.
 	Trouble string `json:",omitempty"`
-	// Now is the server's wall clock in Unix milliseconds. Earlier releases report zero.
+	// Now is the server's wall clock in Unix milliseconds.
 	Now int64 `json:",omitempty"`
 	// CutOff is true if the server's calls to the leader have been failing for some seconds, or if
 	// its gossip lists the leader as failed. Releases up to 0.16 never set it.

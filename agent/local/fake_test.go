@@ -165,6 +165,10 @@ func (f *fakeCatalog) setDown(err error) {
 	f.down = err
 }
 
+func (*fakeCatalog) RecordSync(context.Context, mvcc.WriteOptions, string, mvcc.Meta) error {
+	return nil
+}
+
 var testNode = catalog.Node{ID: "11111111-2222-3333-4444-555555555555", Name: "one", Address: "10.0.0.1"}
 
 // asker holds the write options for tests in which the caller's identity does not matter.

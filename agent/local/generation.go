@@ -8,16 +8,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// SyncRecorder is an optional extension of [Catalog], with which an agent tells the servers that it
-// has completed a full sync. After the servers have lost data, other agents keep serving this
-// node's instances from their caches until that sync is recorded.
-type SyncRecorder interface {
-	// RecordSync records that the catalog has all registrations of a node. read is the metadata of
-	// the first read of the full sync.
-	RecordSync(ctx context.Context, o mvcc.WriteOptions, node string, read mvcc.Meta) error
-}
-
-// syncRecord tracks whether this agent still has to call [SyncRecorder.RecordSync]. The servers
+// syncRecord tracks whether this agent still has to call [Catalog.RecordSync]. The servers
 // need one record for each [mvcc.Generation], which changes whenever they may have lost data.
 type syncRecord struct {
 	read mvcc.Meta
@@ -42,15 +33,14 @@ func (r *syncRecord) begin(detail *catalog.NodeDetail, read mvcc.Meta) {
 
 // recordSync tells the servers that the last full sync is complete, if they need that record and
 // the catalog has accepted all entries. It returns an error only if the servers are unavailable. If
-// they reject the record, as they may during an upgrade, the next full sync tries again.
+// they reject the record, the next full sync tries again.
 func (s *syncer) recordSync(ctx context.Context) error {
-	recorder, ok := s.writer.catalog.(SyncRecorder)
-	if !ok || !s.record.due || !s.table.accepted() {
+	if !s.record.due || !s.table.accepted() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, CatalogTimeout)
 	defer cancel()
-	err := recorder.RecordSync(ctx, s.table.options(s.cfg.Tokens.Agent(), mvcc.Origin{}), s.table.name, s.record.read)
+	err := s.writer.catalog.RecordSync(ctx, s.table.options(s.cfg.Tokens.Agent(), mvcc.Origin{}), s.table.name, s.record.read)
 	if isOutage(err) {
 		return fmt.Errorf("cannot record the sync of the node: %w", err)
 	}

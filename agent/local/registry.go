@@ -26,6 +26,10 @@ type Catalog interface {
 	NodeChecks(ctx context.Context, o mvcc.ReadOptions, q *health.NodeChecks) ([]*health.Check, mvcc.Meta, error)
 	Register(ctx context.Context, o mvcc.WriteOptions, r *health.Register) error
 	Deregister(ctx context.Context, o mvcc.WriteOptions, d *catalog.Deregister) error
+	// RecordSync records that the catalog has all registrations of a node. read is the metadata of
+	// the first read of the full sync. After the servers have lost data, other agents keep serving
+	// the node's instances from their caches until that sync is recorded.
+	RecordSync(ctx context.Context, o mvcc.WriteOptions, node string, read mvcc.Meta) error
 }
 
 // Config configures a [Registry].

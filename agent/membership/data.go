@@ -63,7 +63,7 @@ func (i *Inspector) OwnData() ServerStats {
 }
 
 // DataOutside returns the status of a server of another cluster, including the summary of its data.
-// The summary is missing if that server has another gossip key, or runs release 0.8 or earlier.
+// The summary is missing if that server has another gossip key.
 func (i *Inspector) DataOutside(ctx context.Context, r gossip.Relative) (ServerStats, error) {
 	if stats, err := i.fetchOutside(ctx, r, []byte(dataRequest)); err == nil {
 		return stats, nil

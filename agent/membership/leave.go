@@ -77,8 +77,8 @@ func (d *Departure) Run(ctx context.Context) {
 			// pointless.
 			return
 		}
-		// The leave was not acknowledged, but some member is reachable. Continue, because agents of
-		// older releases accept a leave without acknowledging it.
+		// The leave was not acknowledged, but some member is reachable. Continue, because that member
+		// has probably received the leave.
 	}
 	if several {
 		limited, cancel := context.WithTimeout(ctx, leaveLimit)

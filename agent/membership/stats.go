@@ -38,14 +38,14 @@ type ServerStats struct {
 	// Hash is the server's state hash at the Raft index that the request named. It is nil if the
 	// request named no index, or if the hash is unknown.
 	Hash *mvcc.Sum `json:",omitempty"`
-	// Memory is the server's memory limit. Earlier releases do not send it.
+	// Memory is the server's memory limit.
 	Memory *memory.Limit `json:",omitempty"`
 	// Data summarizes the server's data. It is sent only if another server asks for it.
 	Data *DataSummary `json:",omitempty"`
 	// Recovery holds the server's outages, uptime and changes of address, from which other servers
-	// decide whether they must stop after a disaster recovery. Releases up to 0.8 do not send it.
+	// decide whether they must stop after a disaster recovery.
 	Recovery *recovery.Account `json:",omitempty"`
-	// Departing is true once the server has been asked to leave. Releases up to 0.8 do not send it.
+	// Departing is true once the server has been asked to leave.
 	Departing bool `json:",omitempty"`
 	// Links is the result for [Inspector.Links]. It is sent only if another server asks for it.
 	Links map[string]bool `json:",omitempty"`

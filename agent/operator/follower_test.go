@@ -34,6 +34,9 @@ func (twoServers) Servers() []gossip.Member {
 
 func (twoServers) RTT(string) (time.Duration, bool) { return 0, false }
 
+func (twoServers) Leaving() bool       { return false }
+func (twoServers) Expects(string) bool { return false }
+
 // deafCaller simulates servers that never respond.
 type deafCaller struct{}
 

@@ -41,8 +41,8 @@ func TestClientAgentOperatesOnce(t *testing.T) {
 				<-caller.asked
 			}
 		}
-		expect("a transfer", 1, o.TransferLeader(t.Context(), "", ""))
-		expect("a removal", 1, o.RemovePeer(t.Context(), "", api.PeerName{ID: "b"}))
+		expect("a transfer", 1, o.TransferLeader(t.Context(), mvcc.WriteOptions{}, ""))
+		expect("a removal", 1, o.RemovePeer(t.Context(), mvcc.WriteOptions{}, api.PeerName{ID: "b"}))
 		_, err := o.RaftConfiguration(t.Context(), mvcc.ReadOptions{})
 		expect("the configuration", 2, err)
 	})

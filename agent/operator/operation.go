@@ -21,6 +21,9 @@ type operation struct {
 	// Relayed is set by a server that forwards the operation. An operation is forwarded at most
 	// once.
 	Relayed bool `json:",omitempty"`
+
+	// caller holds the token and the expiry, which travel in the header of the RPC.
+	caller mvcc.WriteOptions
 }
 
 // Operation names. They are part of the wire protocol.
@@ -44,7 +47,8 @@ func (s *Server) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, s
 	if err := json.Unmarshal(body, &op); err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the operator request: " + err.Error()}
 	}
-	out, err := s.operate(mvcc.WithToken(ctx, r.Token), op)
+	op.caller = mvcc.WriteOptions{Token: r.Token, Attempt: r.Attempt}
+	out, err := s.operate(ctx, op)
 	if err != nil {
 		return err
 	}
@@ -94,7 +98,7 @@ func (s *Server) relay(ctx context.Context, op operation) (out []byte, retry boo
 	}
 	led, cancel := s.Replica.WhileLeads(ctx, id, leaderGrace)
 	defer cancel()
-	out, err = s.Servers.Call(led, id, m.Request(body))
+	out, err = s.Servers.CallFor(led, id, op.caller, m.Request(body))
 	if m.Kind == method.Read && mvcc.CodeOf(err) == mvcc.ShuttingDown {
 		return nil, true, err
 	}

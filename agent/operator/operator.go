@@ -39,18 +39,18 @@ var _ api.Operator = (*Operator)(nil)
 
 // RaftConfiguration returns the servers in the Raft configuration.
 func (o *Operator) RaftConfiguration(ctx context.Context, r mvcc.ReadOptions) (out api.RaftConfiguration, err error) {
-	err = o.do(ctx, r.Datacenter, operation{Name: opConfiguration, Stale: r.Mode == mvcc.Stale}, &out)
+	err = o.do(ctx, r.Datacenter, r.Token, operation{Name: opConfiguration, Stale: r.Mode == mvcc.Stale}, &out)
 	return out, err
 }
 
 // RemovePeer removes a server from the Raft configuration.
-func (o *Operator) RemovePeer(ctx context.Context, dc string, p api.PeerName) error {
-	return o.do(ctx, dc, operation{Name: opRemove, ID: p.ID, Address: p.Address}, nil)
+func (o *Operator) RemovePeer(ctx context.Context, w mvcc.WriteOptions, p api.PeerName) error {
+	return o.do(ctx, w.Datacenter, w.Token, operation{Name: opRemove, ID: p.ID, Address: p.Address}, nil)
 }
 
 // TransferLeader makes another server the leader.
-func (o *Operator) TransferLeader(ctx context.Context, dc, id string) error {
-	return o.do(ctx, dc, operation{Name: opTransfer, ID: id}, nil)
+func (o *Operator) TransferLeader(ctx context.Context, w mvcc.WriteOptions, id string) error {
+	return o.do(ctx, w.Datacenter, w.Token, operation{Name: opTransfer, ID: id}, nil)
 }
 
 // AutopilotHealth returns the health of the servers as seen by the leader.
@@ -61,7 +61,7 @@ func (o *Operator) AutopilotHealth(ctx context.Context, r mvcc.ReadOptions) (api
 
 // AutopilotState is like [Operator.AutopilotHealth], but returns more detail.
 func (o *Operator) AutopilotState(ctx context.Context, r mvcc.ReadOptions) (out api.AutopilotState, err error) {
-	err = o.do(ctx, r.Datacenter, operation{Name: opHealth}, &out)
+	err = o.do(ctx, r.Datacenter, r.Token, operation{Name: opHealth}, &out)
 	return out, err
 }
 
@@ -89,18 +89,18 @@ func (o *Operator) SetAutopilot(ctx context.Context, w mvcc.WriteOptions, c api.
 	}
 	r, err := o.Store.Apply(ctx, w, cmd)
 	if err == nil && r.OK && !mvcc.IsRemote(w.Datacenter, o.Servers.Datacenter) {
-		o.warnOfQuorum(ctx, c.MinQuorum)
+		o.warnOfQuorum(ctx, w.Token, c.MinQuorum)
 	}
 	return r.OK, err
 }
 
 // warnOfQuorum logs a warning if MinQuorum exceeds the number of voters. The operator may be
 // expecting more servers to join, but until they do, Autopilot removes no failed server.
-func (o *Operator) warnOfQuorum(ctx context.Context, least uint) {
+func (o *Operator) warnOfQuorum(ctx context.Context, token string, least uint) {
 	if least <= 1 {
 		return
 	}
-	now, err := o.RaftConfiguration(ctx, mvcc.ReadOptions{Mode: mvcc.Stale})
+	now, err := o.RaftConfiguration(ctx, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale})
 	if err != nil {
 		return // the configuration was stored regardless
 	}
@@ -126,7 +126,7 @@ func shownAutopilot(c state.AutopilotConfig) api.AutopilotConfig {
 }
 
 // do executes an operation in a datacenter, and decodes its result into v unless that is nil.
-func (o *Operator) do(ctx context.Context, dc string, op operation, v any) error {
+func (o *Operator) do(ctx context.Context, dc, token string, op operation, v any) error {
 	body, err := json.Marshal(op)
 	if err != nil {
 		return err
@@ -135,7 +135,7 @@ func (o *Operator) do(ctx context.Context, dc string, op operation, v any) error
 	if o.Server != nil {
 		router.Handler = o.Server.Answer
 	}
-	body, err = router.Call(ctx, mvcc.ReadOptions{Datacenter: dc, Token: mvcc.TokenOf(ctx)}, op.method(), body)
+	body, err = router.Call(ctx, mvcc.ReadOptions{Datacenter: dc, Token: token}, op.method(), body)
 	if err != nil || v == nil {
 		return err
 	}

@@ -54,8 +54,8 @@ func TestRelayOfOperations(t *testing.T) {
 					}
 					asked = 0
 				}
-				expect("a transfer", c.change, follower.TransferLeader(t.Context(), "", ""))
-				expect("a removal", c.change, follower.RemovePeer(t.Context(), "", api.PeerName{ID: "b"}))
+				expect("a transfer", c.change, follower.TransferLeader(t.Context(), mvcc.WriteOptions{}, ""))
+				expect("a removal", c.change, follower.RemovePeer(t.Context(), mvcc.WriteOptions{}, api.PeerName{ID: "b"}))
 				_, err := follower.RaftConfiguration(t.Context(), mvcc.ReadOptions{})
 				expect("the configuration", c.tells, err)
 			})
@@ -73,7 +73,7 @@ func TestRelayEndsWithTheLeader(t *testing.T) {
 		})
 		defer stop()
 		done := make(chan error)
-		go func() { done <- follower.RemovePeer(t.Context(), "", api.PeerName{ID: "x"}) }()
+		go func() { done <- follower.RemovePeer(t.Context(), mvcc.WriteOptions{}, api.PeerName{ID: "x"}) }()
 		time.Sleep(time.Minute) // in virtual time
 		select {
 		case err := <-done:

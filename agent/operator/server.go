@@ -15,7 +15,6 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/replica"
@@ -73,11 +72,11 @@ func (s *Server) AwaitsVote() bool {
 // operateHere authorizes an operation and executes it on this server. The agent that received the
 // request may not have checked the caller's permissions.
 func (s *Server) operateHere(ctx context.Context, op operation) ([]byte, error) {
-	if err := s.Replica.MayOperate(ctx, op.method().Kind == method.Change); err != nil {
+	if err := s.Replica.MayOperate(op.caller.Token, op.method().Kind == method.Change); err != nil {
 		return nil, err
 	}
-	if attempt.Of(ctx).Expired() { // the request may have waited too long for an election
-		return nil, attempt.ErrExpired
+	if op.caller.Attempt.Expired() { // the request may have waited too long for an election
+		return nil, mvcc.ErrExpired
 	}
 	var (
 		out any = struct{}{}

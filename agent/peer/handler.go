@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/subscription"
 	"github.com/muster-sd/muster/agent/replica"
@@ -18,28 +17,6 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
-)
-
-// The method numbers of RPCs that are not queries of the state. Package internal/method has the
-// authoritative list, so do not add constants for new methods here.
-const (
-	Committed   byte = 0xE0
-	Stats       byte = 0xE1
-	Admit       byte = 0xE2
-	Keepalive   byte = 0xE3
-	Operate     byte = 0xE4
-	Save        byte = 0xE5
-	Upload      byte = 0xE6
-	Restore     byte = 0xE7
-	State       byte = 0xE8
-	Status      byte = 0xE9
-	Bootstrap   byte = 0xEA
-	Relay       byte = 0xEF
-	Probe       byte = 0xF0
-	FireEvent   byte = 0xF1
-	Datacenters byte = 0xF2
-	Coordinates byte = 0xF4
-	Keyring     byte = 0xF5
 )
 
 // Limits of the cache of encoded results: its number of entries, its size in bytes, and the length
@@ -70,7 +47,7 @@ type encodedAnswer struct {
 	reply        rpc.Reply
 }
 
-// NewHandler returns a Handler that serves [Committed], subscriptions and the given calls.
+// NewHandler returns a Handler that serves [method.Committed], subscriptions and the given calls.
 func NewHandler(store *replica.Store, calls map[byte]Call) *Handler {
 	h := &Handler{Store: store, Calls: calls, encoded: cache.New[string, encodedAnswer](maxEncoded, maxEncodedBytes).Join(store.Caches)}
 	h.Calls[method.Committed.Number] = h.committed
@@ -87,11 +64,11 @@ func NewHandler(store *replica.Store, calls map[byte]Call) *Handler {
 
 // Apply executes a command that another agent encoded.
 func (h *Handler) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte, error) {
-	result, err := h.Store.ApplyEncoded(ctx, mvcc.WriteOptions{Token: r.Token, Datacenter: r.Datacenter}, r.Command, r.Forwarded)
+	result, err := h.Store.ApplyEncoded(ctx, mvcc.WriteOptions{Token: r.Token, Datacenter: r.Datacenter, Attempt: r.Attempt}, r.Command, r.Forwarded)
 	// If this is a retry and the command itself failed, return the failure as an encoded result.
 	// The sender must be able to distinguish the outcome of the write from a failure of this
 	// attempt.
-	if err != nil && (result.Err == nil || !attempt.Of(ctx).Repeat) {
+	if err != nil && (result.Err == nil || !r.Attempt.Repeat) {
 		return nil, err
 	}
 	return state.EncodeResult(result)

@@ -59,24 +59,11 @@ func TestNoOtherRPCBuildsAReplyThatGrowsWithTheData(t *testing.T) {
 		method.Committed, method.Stats, method.Admit, method.Keepalive, method.OperatorRead, method.OperatorChange, method.Upload,
 		method.Restore, method.RestoreTarget, method.DryRestore, method.Status, method.Bootstrap, method.Reach, method.Examine,
 		method.Report, method.Probe, method.FireEvent, method.Datacenters, method.Coordinates, method.Keyring, method.Resubscribe,
-		method.RunChecks, method.ConsumerReport, method.Recheck,
+		method.RunChecks, method.ConsumerReport, method.Recheck, method.Witness, method.FindOriginal,
 	}
 	for _, m := range method.All {
 		if !slices.Contains(streamed, m) && !slices.Contains(bounded, m) {
 			t.Errorf("the reply of the RPC %#x is not known to be streamed or bounded", m.Number)
-		}
-	}
-}
-
-func TestReleasedNumbers(t *testing.T) {
-	for number, m := range map[byte]method.Method{
-		Committed: method.Committed, Stats: method.Stats, Admit: method.Admit, Keepalive: method.Keepalive, Operate: method.OperatorChange,
-		Save: method.Save, Upload: method.Upload, Restore: method.Restore, State: method.State, Status: method.Status,
-		Bootstrap: method.Bootstrap, Relay: method.Relay, Probe: method.Probe, FireEvent: method.FireEvent,
-		Datacenters: method.Datacenters, Coordinates: method.Coordinates, Keyring: method.Keyring,
-	} {
-		if m.Number != number {
-			t.Errorf("the released RPC %#x has the number %#x", number, m.Number)
 		}
 	}
 }

@@ -161,7 +161,7 @@ type countingLeader struct {
 	commands int
 }
 
-func (l *countingLeader) ApplyAt(context.Context, string, string, []byte) (state.Result, error) {
+func (l *countingLeader) ApplyAt(context.Context, string, mvcc.WriteOptions, []byte) (state.Result, error) {
 	l.commands++
 	return state.Result{OK: true}, nil
 }
@@ -188,7 +188,7 @@ type yieldingLeader struct {
 	delay time.Duration
 }
 
-func (l *yieldingLeader) ApplyAt(ctx context.Context, _, _ string, _ []byte) (state.Result, error) {
+func (l *yieldingLeader) ApplyAt(ctx context.Context, _ string, _ mvcc.WriteOptions, _ []byte) (state.Result, error) {
 	l.yield()
 	if !backoff.Sleep(ctx, l.delay) {
 		return state.Result{}, context.Cause(ctx)

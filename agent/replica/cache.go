@@ -19,11 +19,6 @@ func (a cachedAnswer) isCurrent(v *state.View, index uint64) bool {
 	return a.Changed == index && a.epoch == v.Line()
 }
 
-// Cacheable reports whether servers cache the result of q.
-//
-// Deprecated: Use [state.ServerCacheable].
-func Cacheable(q any) bool { return state.ServerCacheable(q) }
-
 // answer evaluates a query like [state.View.Answer], but reuses a cached result if that is still
 // current.
 func (s *Store) answer(v *state.View, q any, w *mvcc.Watch) (state.Answer, error) {

@@ -59,7 +59,7 @@ type webService struct {
 func newWebService(t *testing.T) *webService {
 	rights := hidingRights{revoked: make(chan struct{}), later: make(chan struct{})}
 	w := &webService{t: t, store: newLeader(t), q: &health.ServiceQuery{Service: "web"}, revoke: func() { close(rights.revoked) }}
-	w.store.Rights = rights
+	w.store.Rights = Basic{rights}
 	var err error
 	if w.query, err = state.EncodeQuery(w.q); err != nil {
 		t.Fatal(err)
@@ -187,9 +187,7 @@ func TestPollGetsNoDifferencesOfAnotherTokensResult(t *testing.T) {
 
 // unhiddenRights is like hidingRights, but its filter returns its argument unchanged if the list
 // does not contain the hidden instance.
-type unhiddenRights struct{ hidingRights }
-
-func (unhiddenRights) MayWait(*state.View, string, any) bool { return false }
+type unhiddenRights struct{ Enforcer }
 
 func (r unhiddenRights) AuthorizeShared(v *state.View, token string, q any) (any, filter, string, error) {
 	hide, _ := r.Read(v, token, q)
@@ -209,7 +207,7 @@ func (r unhiddenRights) AuthorizeShared(v *state.View, token string, q any) (any
 func TestPollGetsNoDifferencesOfAnInstanceThatCameAndWent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWebService(t)
-		w.store.Rights = unhiddenRights{w.store.Rights.(hidingRights)}
+		w.store.Rights = unhiddenRights{w.store.Rights}
 		w.revoke()
 		_, have := w.poll(limitedToken, nil)
 		w.poll("other", nil)

@@ -8,11 +8,10 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/etcd"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // renewEtcdLease restarts the TTL of a lease, unless it is already expiring.
-func (s *Store) renewEtcdLease(ctx context.Context, c *etcd.KeepAlive, _ mvcc.Origin) (state.Result, error) {
+func (s *Store) renewEtcdLease(ctx context.Context, c *etcd.KeepAlive, _ request) (state.Result, error) {
 	l, err := renew(ctx, s, func(v *state.View) *etcd.Lease { return v.Etcd.Lease(c.ID) },
 		func(l *etcd.Lease) bool { return s.EtcdLeases.Renew(*l, l.Duration()) })
 	if err != nil {
@@ -26,7 +25,7 @@ func (s *Store) renewEtcdLease(ctx context.Context, c *etcd.KeepAlive, _ mvcc.Or
 }
 
 // describeEtcdLease returns the remaining TTL of a lease, which only the leader knows.
-func (s *Store) describeEtcdLease(ctx context.Context, c *etcd.TimeToLive, _ mvcc.Origin) (state.Result, error) {
+func (s *Store) describeEtcdLease(ctx context.Context, c *etcd.TimeToLive, _ request) (state.Result, error) {
 	held, cancel := context.WithTimeout(ctx, s.Hold)
 	defer cancel()
 	view, err := s.leaderView(held, false)

@@ -232,17 +232,17 @@ func (s *Store) reapAll(ctx context.Context) (struct{}, error) {
 }
 
 // CheckRestore returns an error if some server lacks the memory to restore a snapshot. During the
-// restore, a server must hold the current state, the restored state, and extra more bytes.
-func (s *Store) CheckRestore(restored *state.View, extra int64) error {
+// restore, a server must hold both the current state and the restored state.
+func (s *Store) CheckRestore(restored *state.View) error {
 	own, lowest := s.Memory()
-	if own.Bytes == lowest.Bytes && own.Source != memory.Configured && extra == 0 {
+	if own.Bytes == lowest.Bytes && own.Source != memory.Configured {
 		// This server has the lowest memory limit of all servers, and has just loaded the snapshot
 		// within that limit. That proves that the snapshot fits, so the estimate below is not
 		// needed.
 		return nil
 	}
 	current := s.Machine.View().Bytes()
-	if need := current + restored.Bytes() + extra; need > lowest.Usable() {
+	if need := current + restored.Bytes(); need > lowest.Usable() {
 		return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf(
 			"not enough memory to restore the snapshot: it needs %d bytes, %d of them for the current data, and a memory limit of %d bytes (%s) allows %d; restore into an empty cluster, or add memory",
 			need, current, lowest.Bytes, lowest.Source, lowest.Usable())}

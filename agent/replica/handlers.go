@@ -39,14 +39,14 @@ type leaderHandler struct {
 	run     func(*Store, context.Context, request) (state.Result, error)
 }
 
-func handle[C any](run func(*Store, context.Context, *C, mvcc.Origin) (state.Result, error)) leaderHandler {
+func handle[C any](run func(*Store, context.Context, *C, request) (state.Result, error)) leaderHandler {
 	return leaderHandler{
 		matches: func(cmd any) bool {
 			_, ok := cmd.(*C)
 			return ok
 		},
 		run: func(s *Store, ctx context.Context, r request) (state.Result, error) {
-			return run(s, ctx, r.cmd.(*C), r.origin)
+			return run(s, ctx, r.cmd.(*C), r)
 		},
 	}
 }
@@ -61,16 +61,17 @@ func (s *Store) execute(ctx context.Context, r request) (state.Result, error) {
 	if moves := s.drainMoves(r.cmd); moves != nil {
 		return s.proposeRename(ctx, r, moves)
 	}
-	return s.propose(ctx, r.entry)
+	return s.propose(ctx, r)
 }
 
-// proposeCommand is propose for a command that a handler created.
-func (s *Store) proposeCommand(ctx context.Context, cmd any, origin mvcc.Origin) (state.Result, error) {
-	r, err := s.newRequest(mvcc.WriteOptions{Origin: origin}, cmd)
+// proposeCommand is propose for a command that a handler has created in place of the one in r.
+func (s *Store) proposeCommand(ctx context.Context, cmd any, r request) (state.Result, error) {
+	created, err := s.newRequest(mvcc.WriteOptions{Origin: r.origin}, cmd)
 	if err != nil {
 		return state.Result{}, err
 	}
-	return s.propose(ctx, r.entry)
+	created.ApplyOptions = r.ApplyOptions
+	return s.propose(ctx, created)
 }
 
 // bootstrapACL creates the first management token. The reset index, which permits a repeated
@@ -78,7 +79,7 @@ func (s *Store) proposeCommand(ctx context.Context, cmd any, origin mvcc.Origin)
 //
 // The request needs no token, so it enters the log only if a dry run succeeds. Otherwise anyone
 // could grow the log.
-func (s *Store) bootstrapACL(ctx context.Context, c *acl.Bootstrap, origin mvcc.Origin) (result state.Result, err error) {
+func (s *Store) bootstrapACL(ctx context.Context, c *acl.Bootstrap, r request) (result state.Result, err error) {
 	allowed := *c
 	allowed.Reset = 0
 	if s.Reset != nil {
@@ -91,7 +92,7 @@ func (s *Store) bootstrapACL(ctx context.Context, c *acl.Bootstrap, origin mvcc.
 	if result, changes := s.Machine.View().DryRun(&allowed); !changes {
 		return result, nil
 	}
-	result, err = s.proposeCommand(ctx, &allowed, origin)
+	result, err = s.proposeCommand(ctx, &allowed, r)
 	if err == nil && !result.Refused() && s.Reset != nil {
 		s.Reset.Used()
 	}
@@ -100,12 +101,12 @@ func (s *Store) bootstrapACL(ctx context.Context, c *acl.Bootstrap, origin mvcc.
 
 // login verifies a login's credential, and then appends a command that creates a token to the Raft
 // log. The login itself is not logged, so that the credential is never stored.
-func (s *Store) login(ctx context.Context, c *acl.Login, origin mvcc.Origin) (state.Result, error) {
+func (s *Store) login(ctx context.Context, c *acl.Login, r request) (state.Result, error) {
 	held, cancel := context.WithTimeout(ctx, s.Hold)
 	defer cancel()
 	create, err := s.Rights.Login(held, s.Machine.View(), c)
 	if err != nil {
 		return state.Result{}, err
 	}
-	return s.proposeCommand(ctx, create, origin)
+	return s.proposeCommand(ctx, create, r)
 }

@@ -1,18 +1,14 @@
 package replica
 
 import (
-	"context"
-
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// MayOperate returns an error unless the token in ctx may use the operator API. If changes is set,
-// the token needs the permission to change the Autopilot configuration, and otherwise the
-// permission to read it.
-func (s *Store) MayOperate(ctx context.Context, changes bool) error {
-	token := mvcc.TokenOf(ctx)
+// MayOperate returns an error unless token may use the operator API. If changes is set, the token
+// needs the permission to change the Autopilot configuration, and otherwise the permission to read
+// it.
+func (s *Store) MayOperate(token string, changes bool) error {
 	if changes {
 		return s.mayApply(token, &state.SetAutopilot{})
 	}

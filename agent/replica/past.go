@@ -19,8 +19,8 @@ func (s *Store) readPast(ctx context.Context, o mvcc.ReadOptions, q any) (any, m
 			return value, meta, failure
 		}
 	}
-	if c, ok := s.Rights.(pastConcealer); ok && err == nil {
-		then, err = c.ConcealPast(then, o.Token)
+	if err == nil {
+		then, err = s.Rights.ConcealPast(then, o.Token)
 	}
 	if err != nil {
 		return nil, meta, err

@@ -206,7 +206,7 @@ func isClosed(ch <-chan struct{}) bool {
 // awaitACL waits until the leader of a new cluster has created the initial tokens. It reports
 // whether a denied request should be authorized again.
 func (s *Store) awaitACL(ctx context.Context) bool {
-	if _, disabled := s.Rights.(allowAll); disabled {
+	if s.Rights == withoutACLs {
 		return false // even without ACLs, a znode's own ACL can deny
 	}
 	if s.aclReady.Load() || s.Secondary != nil { // a secondary datacenter creates no initial tokens

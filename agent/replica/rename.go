@@ -88,7 +88,7 @@ func (s *Store) proposeRename(ctx context.Context, r request, moves []drainMove)
 			return state.Result{}, err
 		}
 	}
-	result, err := s.propose(ctx, r.entry)
+	result, err := s.propose(ctx, r)
 	if err != nil {
 		return result, err
 	}

@@ -41,7 +41,7 @@ func renew[R any](ctx context.Context, s *Store, find func(*state.View) *R, rese
 }
 
 // renewSession resets the TTL of a session.
-func (s *Store) renewSession(ctx context.Context, c *session.Renew, _ mvcc.Origin) (state.Result, error) {
+func (s *Store) renewSession(ctx context.Context, c *session.Renew, _ request) (state.Result, error) {
 	found, err := renew(ctx, s, func(v *state.View) *session.Session {
 		found, _ := v.Sessions.Session(&session.Query{ID: c.ID}, nil)
 		return found

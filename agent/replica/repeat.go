@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -27,21 +26,21 @@ func (s *Store) Position() uint64 {
 //
 // It looks for an earlier result before it checks ACLs, because the write may have revoked its own
 // token.
-func (s *Store) applyRepeated(ctx context.Context, r request, a *attempt.Attempt) (state.Result, error) {
-	a.Term = s.Node.Term()
+func (s *Store) applyRepeated(ctx context.Context, r request) (state.Result, error) {
+	r.Term = s.Node.Term()
 	if _, err := s.settledView(ctx); err != nil {
 		return state.Result{}, err
 	}
 	if err := s.Trusted(); err != nil {
 		return state.Result{}, err
 	}
-	if result := s.Machine.Recall(a); result != nil {
+	if result := s.Machine.Recall(r.Tag, r.Attempt); result != nil {
 		return *result, nil
 	}
 	if _, ok := r.cmd.(*etcd.Batch); ok {
 		// Do not execute the batch again, because some of its clients may have given up. The
 		// remaining clients send their writes again separately.
-		return state.Result{Err: attempt.ErrExpired}, nil
+		return state.Result{Err: mvcc.ErrExpired}, nil
 	}
 	if result := s.applyInPrimary(ctx, r); result != nil {
 		return result.Split() // only the primary datacenter knows earlier attempts

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -39,14 +39,14 @@ func newSlowLeader(t *testing.T) *Store {
 }
 
 // withOverdueWrite runs a test while the leader stores the key "k" for a caller that has given up.
-func withOverdueWrite(t *testing.T, test func(*testing.T, *Store, *attempt.Attempt)) {
+func withOverdueWrite(t *testing.T, test func(*testing.T, *Store, attempt.Attempt)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlowLeader(t)
-		a := attempt.First()
-		a.After = s.Position()
-		ctx, cancel := context.WithCancel(attempt.With(t.Context(), a))
+		a := attempt.First(attempt.Ordinary)
+		*a.After = s.Position()
+		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, cancel)
-		if _, err := apply(ctx, s, &kv.Set{Key: "k"}); mvcc.CodeOf(err) != mvcc.Timeout {
+		if _, err := s.Apply(ctx, mvcc.WriteOptions{Attempt: a}, &kv.Set{Key: "k"}); mvcc.CodeOf(err) != mvcc.Timeout {
 			t.Fatalf("got %v, want an unknown outcome", err)
 		}
 		test(t, s, a)
@@ -54,7 +54,7 @@ func withOverdueWrite(t *testing.T, test func(*testing.T, *Store, *attempt.Attem
 }
 
 func TestDryRunSeesOverdueWrites(t *testing.T) {
-	withOverdueWrite(t, func(t *testing.T, s *Store, _ *attempt.Attempt) {
+	withOverdueWrite(t, func(t *testing.T, s *Store, _ attempt.Attempt) {
 		if _, changes, err := s.dryRun(t.Context(), &kv.Delete{Key: "k"}); !changes {
 			t.Errorf("the deletion would be acknowledged without a log entry, and then undone (error: %v)", err)
 		}
@@ -62,9 +62,9 @@ func TestDryRunSeesOverdueWrites(t *testing.T) {
 }
 
 func TestRepetitionWaitsForItsFirstAttempt(t *testing.T) {
-	withOverdueWrite(t, func(t *testing.T, s *Store, a *attempt.Attempt) {
+	withOverdueWrite(t, func(t *testing.T, s *Store, a attempt.Attempt) {
 		a.Repeat = true
-		result, err := s.Apply(attempt.With(t.Context(), a), mvcc.WriteOptions{}, &kv.Set{Key: "k"})
+		result, err := s.Apply(t.Context(), mvcc.WriteOptions{Attempt: a}, &kv.Set{Key: "k"})
 		if e, _ := now(t, s, "k"); err != nil || result.Index != e.CreateIndex {
 			t.Errorf("got %+v and %v, want the result of the entry that created %+v", result, err, e)
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Rights enforces ACLs. It is consulted for every read, including cache hits and wake-ups of
-// blocking queries, and for every command of a client before it enters the log.
+// Rights is the simple form of an [Enforcer] that a test can pass to package agenttest. Other
+// programs implement it, so it cannot gain methods.
 type Rights interface {
 	// Read authorizes a query against the view that will evaluate it. An error denies the query.
 	//
@@ -30,48 +30,54 @@ type Rights interface {
 // filter removes the parts of a result that a caller may not read.
 type filter = func(value any) (shown any, removed bool)
 
-// authorizer is an optional extension of [Rights]. Its AuthorizeShared can narrow a query, so that
-// the denied parts are never evaluated. It also returns a visibility string, which is equal for
-// callers that get the same filtered result.
-type authorizer interface {
+// Enforcer enforces ACLs. It is consulted for every read, including cache hits and wake-ups of
+// blocking queries, and for every command of a client before it enters the log.
+type Enforcer interface {
+	Rights
+	// AuthorizeShared is like Read, but can narrow the query, so that the denied parts are never
+	// evaluated. Callers that get the same visibility, unless it is empty, get the same filtered
+	// result.
 	AuthorizeShared(v *state.View, token string, q any) (allowed any, f filter, visibility string, err error)
 	// MayWait reports whether AuthorizeShared may block, because another datacenter must resolve
 	// the token.
 	MayWait(v *state.View, token string, q any) bool
+	// ConcealPast removes from an earlier view the values that were gone before the caller could
+	// read them.
+	ConcealPast(then *state.View, token string) (*state.View, error)
+	// FilterResult removes what a caller may not read from the result of a command.
+	FilterResult(v *state.View, token string, cmd any, result state.Result) state.Result
 }
 
-// authorize returns the query to evaluate for a caller, and the filter for its result, which may be nil. Every
-// read passes through it before it is evaluated.
-func (s *Store) authorize(v *state.View, token string, q any) (_ any, _ *aclFilter, err error) {
-	var f filter
-	var visibility string
-	if a, ok := s.Rights.(authorizer); ok {
-		q, f, visibility, err = a.AuthorizeShared(v, token, q)
-	} else {
-		f, err = s.Rights.Read(v, token, q)
-	}
+// Basic is an [Enforcer] that makes only the decisions of its Rights.
+type Basic struct{ Rights }
+
+// AuthorizeShared authorizes q with [Rights.Read].
+func (e Basic) AuthorizeShared(v *state.View, token string, q any) (any, filter, string, error) {
+	f, err := e.Read(v, token, q)
+	return q, f, "", err
+}
+
+// MayWait returns false.
+func (Basic) MayWait(*state.View, string, any) bool { return false }
+
+// ConcealPast conceals nothing.
+func (Basic) ConcealPast(then *state.View, _ string) (*state.View, error) { return then, nil }
+
+// FilterResult removes nothing.
+func (Basic) FilterResult(_ *state.View, _ string, _ any, r state.Result) state.Result { return r }
+
+// authorize returns the query to evaluate for a caller, and the filter for its result, which may be
+// nil. Every read passes through it before it is evaluated.
+func (s *Store) authorize(v *state.View, token string, q any) (any, *aclFilter, error) {
+	q, f, visibility, err := s.Rights.AuthorizeShared(v, token, q)
 	if f == nil || err != nil {
 		return q, nil, err
 	}
 	return q, &aclFilter{f, q, visibility}, nil
 }
 
-// pastConcealer is an optional extension of [Rights] that removes from an earlier view the values
-// that were gone before the caller could read them.
-type pastConcealer interface {
-	ConcealPast(then *state.View, token string) (*state.View, error)
-}
-
-// resultFilter is an optional extension of [Rights] that removes what a caller may not read from the result of a command.
-type resultFilter interface {
-	FilterResult(v *state.View, token string, cmd any, result state.Result) state.Result
-}
-
 func (s *Store) filterResult(r request, result state.Result) state.Result {
-	if f, ok := s.Rights.(resultFilter); ok {
-		return f.FilterResult(s.Machine.View(), r.token, r.cmd, result)
-	}
-	return result
+	return s.Rights.FilterResult(s.Machine.View(), r.token, r.cmd, result)
 }
 
 // Reset lets an operator with access to the leader's disk repeat the ACL bootstrap.
@@ -82,7 +88,10 @@ type Reset interface {
 	Used()
 }
 
-// allowAll allows every request. It is used when ACLs are disabled.
+// withoutACLs is the Enforcer of a server whose ACLs are disabled.
+var withoutACLs Enforcer = Basic{allowAll{}}
+
+// allowAll allows every request.
 type allowAll struct{}
 
 func (allowAll) Read(*state.View, string, any) (func(any) (any, bool), error) { return nil, nil }

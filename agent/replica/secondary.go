@@ -22,16 +22,16 @@ func (s *Store) applyInPrimary(ctx context.Context, r request) *state.Result {
 	if s.Secondary == nil {
 		return nil
 	}
-	return s.Secondary.Apply(ctx, mvcc.WriteOptions{Token: r.token, Origin: r.origin}, r.cmd)
+	return s.Secondary.Apply(ctx, mvcc.WriteOptions{Token: r.token, Origin: r.origin, Attempt: r.Attempt}, r.cmd)
 }
 
 // describeReplication returns an empty ACL replication status. It runs only in the primary
 // datacenter, because [Secondary] intercepts the command elsewhere.
-func (s *Store) describeReplication(context.Context, *acl.DescribeReplication, mvcc.Origin) (state.Result, error) {
+func (s *Store) describeReplication(context.Context, *acl.DescribeReplication, request) (state.Result, error) {
 	return state.ResultWith(&acl.ReplicationStatus{}), nil
 }
 
 // notSecondary reports that a replication command had no effect, because this is the primary.
-func notSecondary[C any](*Store, context.Context, *C, mvcc.Origin) (state.Result, error) {
+func notSecondary[C any](*Store, context.Context, *C, request) (state.Result, error) {
 	return state.Result{}, nil
 }

@@ -22,20 +22,20 @@ type SharedTimers interface {
 	Register(*shared.Register) bool
 }
 
-func (s *Store) joinShared(ctx context.Context, c *shared.Join, origin mvcc.Origin) (state.Result, error) {
+func (s *Store) joinShared(ctx context.Context, c *shared.Join, r request) (state.Result, error) {
 	if s.SharedTimers.Heartbeat(c) {
 		return s.unlogged()
 	}
-	return s.proposeCommand(ctx, c, origin)
+	return s.proposeCommand(ctx, c, r)
 }
 
-func (s *Store) reportShared(ctx context.Context, c *shared.Report, origin mvcc.Origin) (state.Result, error) {
+func (s *Store) reportShared(ctx context.Context, c *shared.Report, r request) (state.Result, error) {
 	// An earlier write whose client has given up may still be in flight, and may change the check
 	// status that this report confirms. Wait for such writes, and check the report again
 	// afterwards. Restart the check's timer first, so that it does not expire during the wait.
 	if s.Node.WaitOverdue(canceledContext) != nil {
 		if !s.SharedTimers.Report(c) {
-			return s.proposeResults(ctx, c, origin)
+			return s.proposeResults(ctx, c, r)
 		}
 		if _, err := s.settledView(ctx); err != nil {
 			return state.Result{}, err
@@ -44,26 +44,26 @@ func (s *Store) reportShared(ctx context.Context, c *shared.Report, origin mvcc.
 	if s.SharedTimers.Report(c) {
 		return s.unlogged()
 	}
-	return s.proposeResults(ctx, c, origin)
+	return s.proposeResults(ctx, c, r)
 }
 
-func (s *Store) storeSharedResults(ctx context.Context, c *shared.Results, origin mvcc.Origin) (state.Result, error) {
+func (s *Store) storeSharedResults(ctx context.Context, c *shared.Results, r request) (state.Result, error) {
 	// A server sends these check results on its own behalf. Clear the accessor, because the history
 	// of changes would otherwise attribute them to the anonymous token.
-	origin.Accessor = ""
-	return s.proposeResults(ctx, c, origin)
+	r.origin.Accessor = ""
+	return s.proposeResults(ctx, c, r)
 }
 
 // proposeResults appends check results to the log. If the servers' memory is full, it truncates the
 // checks' outputs instead of refusing the results.
-func (s *Store) proposeResults(ctx context.Context, c any, origin mvcc.Origin) (state.Result, error) {
+func (s *Store) proposeResults(ctx context.Context, c any, r request) (state.Result, error) {
 	if s.headroom(s.Machine.View()).discovery <= 0 {
 		state.ShortenOutputs(c)
 	}
-	return s.proposeCommand(ctx, c, origin)
+	return s.proposeCommand(ctx, c, r)
 }
 
-func (s *Store) registerShared(ctx context.Context, c *shared.Register, origin mvcc.Origin) (state.Result, error) {
+func (s *Store) registerShared(ctx context.Context, c *shared.Register, r request) (state.Result, error) {
 	result, changes, err := s.dryRun(ctx, c)
 	switch {
 	case err != nil || result.Refused():
@@ -74,17 +74,17 @@ func (s *Store) registerShared(ctx context.Context, c *shared.Register, origin m
 	logged := *c
 	logged.Restart = true
 	if len(sharedPredecessors(s.Machine.View(), c)) > 0 {
-		return s.proposeRenumbered(ctx, &logged, origin)
+		return s.proposeRenumbered(ctx, &logged, r)
 	}
-	return s.proposeCommand(ctx, &logged, origin)
+	return s.proposeCommand(ctx, &logged, r)
 }
 
 // proposeChange appends a command to the log only if a dry run shows that it changes the state.
-func proposeChange[C any](s *Store, ctx context.Context, c *C, origin mvcc.Origin) (state.Result, error) {
+func proposeChange[C any](s *Store, ctx context.Context, c *C, r request) (state.Result, error) {
 	if result, changes, err := s.dryRun(ctx, c); !changes {
 		return result, err
 	}
-	return s.proposeCommand(ctx, c, origin)
+	return s.proposeCommand(ctx, c, r)
 }
 
 // dryRun tries a command on a view that has every committed write.

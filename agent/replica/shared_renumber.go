@@ -4,13 +4,12 @@ import (
 	"context"
 	"slices"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/health/shared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/attempt"
 )
 
 // proposeRenumbered appends a registration to the log that gives existing checks different IDs. It
@@ -19,7 +18,7 @@ import (
 // The state machine keeps the status of an ID that already exists. If a failed check moves to such
 // an ID, proposeRenumbered therefore removes that ID first. Meanwhile, the failed check still keeps
 // the instance out of discovery under its old ID.
-func (s *Store) proposeRenumbered(ctx context.Context, c *shared.Register, origin mvcc.Origin) (state.Result, error) {
+func (s *Store) proposeRenumbered(ctx context.Context, c *shared.Register, r request) (state.Result, error) {
 	// Let only one registration at a time change check IDs. Otherwise a client's concurrent retry
 	// could remove an ID after the failed check has moved to it.
 	select {
@@ -33,7 +32,7 @@ func (s *Store) proposeRenumbered(ctx context.Context, c *shared.Register, origi
 	// The commands that remove the check IDs keep the registration's expiry time, but not the tag
 	// that identifies it in the log. With that tag, a retry of the registration would mistake a
 	// removal's result for its own.
-	untagged := *attempt.Of(ctx)
+	untagged := r
 	untagged.Tag = attempt.Tag{}
 	c.Checks = slices.Clone(c.Checks)
 	for i := range c.Checks {
@@ -47,11 +46,11 @@ func (s *Store) proposeRenumbered(ctx context.Context, c *shared.Register, origi
 			continue
 		}
 		removal := &shared.Deregister{Node: c.Node, ID: holder.ID, OfCheck: true}
-		if _, err := s.proposeCommand(attempt.With(ctx, &untagged), removal, origin); err != nil {
+		if _, err := s.proposeCommand(ctx, removal, untagged); err != nil {
 			return state.Result{}, err
 		}
 	}
-	return s.proposeCommand(ctx, c, origin)
+	return s.proposeCommand(ctx, c, r)
 }
 
 // sharedPredecessors matches the checks of a registration with the instance's existing checks. The

@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -78,15 +78,15 @@ func TestConcurrentRenumberingsRemoveACheckOnce(t *testing.T) {
 
 func TestRepetitionCompletesARenumbering(t *testing.T) {
 	testRenumbering(t, func(t *testing.T, s *Store) {
-		a := attempt.First()
-		a.After = s.Position()
-		ctx, cancel := context.WithCancel(attempt.With(t.Context(), a))
+		a := attempt.First(attempt.Ordinary)
+		*a.After = s.Position()
+		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, cancel) // during the removal
-		if _, err := apply(ctx, s, numbered("b", "c")); mvcc.CodeOf(err) != mvcc.Timeout {
+		if _, err := s.Apply(ctx, mvcc.WriteOptions{Attempt: a}, numbered("b", "c")); mvcc.CodeOf(err) != mvcc.Timeout {
 			t.Fatalf("got %v, want an unknown outcome", err)
 		}
 		a.Repeat = true
-		if _, err := apply(attempt.With(t.Context(), a), s, numbered("b", "c")); err != nil {
+		if _, err := s.Apply(t.Context(), mvcc.WriteOptions{Attempt: a}, numbered("b", "c")); err != nil {
 			t.Fatal(err)
 		}
 	})

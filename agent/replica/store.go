@@ -30,7 +30,7 @@ type Leader interface {
 	Committed(ctx context.Context, leader string, confirmed bool) (uint64, error)
 	// ApplyAt executes an encoded command on the leader. An error with code [mvcc.NoLeader] means
 	// that the command certainly had no effect.
-	ApplyAt(ctx context.Context, leader, token string, command []byte) (state.Result, error)
+	ApplyAt(ctx context.Context, leader string, o mvcc.WriteOptions, command []byte) (state.Result, error)
 }
 
 // Config configures a [Store].
@@ -50,7 +50,7 @@ type Config struct {
 	// Failover executes a prepared query in other datacenters. It may be nil.
 	Failover func(context.Context, mvcc.ReadOptions, *prepared.Query) (found *prepared.Found, filtered bool)
 	// Rights enforces ACLs. Nil allows every request.
-	Rights Rights
+	Rights Enforcer
 	// Secondary handles the ACL requests that belong to the primary datacenter. It is nil unless
 	// ACLs are enabled and this is a secondary datacenter.
 	Secondary Secondary
@@ -145,7 +145,7 @@ type Store struct {
 // New returns a Store that serves requests from the state machine and the Raft node in cfg.
 func New(cfg Config) *Store {
 	if cfg.Rights == nil {
-		cfg.Rights = allowAll{}
+		cfg.Rights = withoutACLs
 	}
 	if cfg.Measure == nil {
 		cfg.Measure = func(any, time.Time) {}

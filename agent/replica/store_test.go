@@ -404,7 +404,7 @@ func TestServerThatHasNotCaughtUp(t *testing.T) {
 type answering func(ctx context.Context) (uint64, error)
 
 func (a answering) Committed(ctx context.Context, _ string, _ bool) (uint64, error) { return a(ctx) }
-func (a answering) ApplyAt(context.Context, string, string, []byte) (state.Result, error) {
+func (a answering) ApplyAt(context.Context, string, mvcc.WriteOptions, []byte) (state.Result, error) {
 	return state.Result{}, errors.New("the test has no answer to a command")
 }
 

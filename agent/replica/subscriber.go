@@ -292,7 +292,7 @@ func (b *subscriber) refresh(f *follower, token, query string, q any) {
 func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 	s := b.store
 	view := s.Machine.View()
-	if a, ok := s.Rights.(authorizer); ok && a.MayWait(view, token, q) {
+	if s.Rights.MayWait(view, token, q) {
 		return errDeclined // waiting would delay the subscription's other queries
 	}
 	if grants, ok := q.(*acl.GrantsQuery); ok && grants.Accessor != "" {

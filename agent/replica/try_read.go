@@ -25,7 +25,7 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 		return nil, meta, false
 	}
 	view, meta := s.staleView(o.MaxStale)
-	if view == nil || !s.authorizesAtOnce(view, o.Token, q) {
+	if view == nil || s.Rights.MayWait(view, o.Token, q) {
 		return nil, meta, false
 	}
 	allowed, filter, err := s.authorize(view, o.Token, q)
@@ -38,18 +38,6 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 	}
 	value, meta = s.respond(view, a, filter, meta)
 	return value, meta, true
-}
-
-// authorizesAtOnce reports whether authorizing q is known not to wait for another datacenter.
-func (s *Store) authorizesAtOnce(view *state.View, token string, q any) bool {
-	switch rights := s.Rights.(type) {
-	case allowAll:
-		return true
-	case authorizer:
-		return !rights.MayWait(view, token, q)
-	default:
-		return false
-	}
 }
 
 // answerFromMemory returns the unfiltered result of a query that TryRead supports. The result for a

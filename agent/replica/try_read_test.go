@@ -25,7 +25,7 @@ func registerWeb(t *testing.T, s *Store, port int) {
 
 // scriptedRights allows every query and hides every instance, or denies every query.
 type scriptedRights struct {
-	allowAll
+	Basic
 	mayWait, denies bool
 }
 
@@ -59,16 +59,15 @@ func TestTryRead(t *testing.T) {
 		"a diverged state": {stale, web, func(t *testing.T, s *Store) {
 			_, _ = apply(t.Context(), s, &state.CheckHash{Index: s.Machine.View().Index, Hash: mvcc.Sum{Lo: 1}})
 		}, false},
-		"a prepared query":     {options: stale, query: &prepared.Execute{Name: "web"}},
-		"the default mode":     {query: web},
-		"a blocking query":     {options: mvcc.ReadOptions{Mode: mvcc.Stale, Index: 1}, query: web},
-		"a point in time":      {options: mvcc.ReadOptions{Mode: mvcc.Stale, Past: mvcc.Past{Index: 1}}, query: web},
-		"another datacenter":   {options: mvcc.ReadOptions{Mode: mvcc.Stale, Datacenter: "far"}, query: web},
-		"a rate limit":         {stale, web, func(_ *testing.T, s *Store) { s.SetLimits(Permissive, 100, 100) }, false},
-		"a starting server":    {stale, web, func(_ *testing.T, s *Store) { s.caughtUp.Store(false) }, false},
-		"a denied token":       {stale, web, func(_ *testing.T, s *Store) { s.Rights = scriptedRights{denies: true} }, false},
-		"a token that waits":   {stale, web, func(_ *testing.T, s *Store) { s.Rights = scriptedRights{mayWait: true} }, false},
-		"unknown kinds of ACL": {stale, web, func(_ *testing.T, s *Store) { s.Rights = struct{ allowAll }{} }, false},
+		"a prepared query":   {options: stale, query: &prepared.Execute{Name: "web"}},
+		"the default mode":   {query: web},
+		"a blocking query":   {options: mvcc.ReadOptions{Mode: mvcc.Stale, Index: 1}, query: web},
+		"a point in time":    {options: mvcc.ReadOptions{Mode: mvcc.Stale, Past: mvcc.Past{Index: 1}}, query: web},
+		"another datacenter": {options: mvcc.ReadOptions{Mode: mvcc.Stale, Datacenter: "far"}, query: web},
+		"a rate limit":       {stale, web, func(_ *testing.T, s *Store) { s.SetLimits(Permissive, 100, 100) }, false},
+		"a starting server":  {stale, web, func(_ *testing.T, s *Store) { s.caughtUp.Store(false) }, false},
+		"a denied token":     {stale, web, func(_ *testing.T, s *Store) { s.Rights = scriptedRights{denies: true} }, false},
+		"a token that waits": {stale, web, func(_ *testing.T, s *Store) { s.Rights = scriptedRights{mayWait: true} }, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newLeader(t)

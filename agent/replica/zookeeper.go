@@ -5,7 +5,6 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
@@ -13,7 +12,7 @@ import (
 // sessions that could not be renewed. Unlike renew, it never waits for the state machine when a
 // session is missing, because a server renews only sessions whose creation the leader has already
 // acknowledged.
-func (s *Store) renewZooKeeperSessions(_ context.Context, c *znode.Renew, _ mvcc.Origin) (state.Result, error) {
+func (s *Store) renewZooKeeperSessions(_ context.Context, c *znode.Renew, _ request) (state.Result, error) {
 	find := func(ref znode.SessionRef) *znode.Session {
 		if found := s.Machine.View().Znodes.Session(ref.ID); found != nil && found.Ref() == ref {
 			return found

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -20,6 +21,8 @@ type ApplyRequest struct {
 	Forwarded bool
 	// Remote is set by the receiving server if the caller is in another datacenter.
 	Remote bool
+	// Attempt holds the write's ID and expiry.
+	Attempt attempt.Attempt
 	// Command is the encoded log entry, of at most [MaxRequestBytes] bytes. It must not be modified
 	// once the call has begun.
 	Command []byte
@@ -40,6 +43,8 @@ type QueryRequest struct {
 	// Expires is set by the caller if the call has side effects. The server then rejects the call
 	// if it arrives late, as it does with a command.
 	Expires bool
+	// Attempt holds the expiry of such a call. A server that passes the call on must pass this on too.
+	Attempt attempt.Attempt
 	// Client reports that the caller is known not to be a server of this cluster. The receiving
 	// server sets it. It can tell client agents only by their certificates, or by a missing proof
 	// of the gossip key.

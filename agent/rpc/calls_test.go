@@ -13,9 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
-
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -276,13 +273,6 @@ func TestErrorsCross(t *testing.T) {
 	}
 }
 
-// olderStream is a call from an agent that does not announce largeReplies.
-type olderStream struct{ grpc.ServerStream }
-
-func (olderStream) Context() context.Context {
-	return metadata.NewIncomingContext(context.Background(), metadata.Pairs("user-agent", "grpc-go/1"))
-}
-
 func TestTooLarge(t *testing.T) {
 	n := start(t, handler{
 		apply: func(context.Context, *ApplyRequest) ([]byte, error) { return make([]byte, MaxBodyBytes+1), nil },
@@ -300,7 +290,7 @@ func TestTooLarge(t *testing.T) {
 	_, token := c.Apply(t.Context(), "a", &ApplyRequest{Token: strings.Repeat("x", MaxTokenBytes+1)})
 	for name, err := range map[string]error{
 		"command": tooMuch, "token": token, "result": result,
-		"reply to an older agent": sendReply(olderStream{}, Reply{Body: make([]byte, MaxBodyBytes+1)}),
+		"reply": sendReply(nil, Reply{Source: &Source{Size: maxReplyBytes + 1}}),
 	} {
 		if mvcc.CodeOf(err) != mvcc.TooLarge || Unsent(err) || !strings.Contains(err.Error(), "the limit is") {
 			t.Errorf("%s: %v", name, err)
@@ -666,7 +656,7 @@ func TestConnsPerClient(t *testing.T) {
 	if _, err := third.Apply(t.Context(), "a", &ApplyRequest{}); !errors.Is(err, &Refusal{Status: StatusTooMany}) || !Unsent(err) {
 		t.Fatalf("the third connection: %v", err)
 	}
-	if conn, err := dialer(n.mux, blue).Dial(ProtocolRaft, "a", 0); err != nil {
+	if conn, err := dialer(n.mux, blue).Dial(t.Context(), ProtocolRaft, "a", 0); err != nil {
 		t.Errorf("another protocol: %v", err)
 	} else {
 		_ = conn.Close()

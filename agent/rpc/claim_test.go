@@ -19,7 +19,7 @@ func TestEmptyServerServesOneCluster(t *testing.T) {
 	defer m.Close()
 	connect := func(id [16]byte) (dialed, accepted net.Conn) {
 		t.Helper()
-		dialed, err := dialer(m, id).Dial(ProtocolRaft, "a", 0)
+		dialed, err := dialer(m, id).Dial(t.Context(), ProtocolRaft, "a", 0)
 		if err == nil {
 			accepted, err = m.Raft().Accept()
 		}
@@ -36,7 +36,7 @@ func TestEmptyServerServesOneCluster(t *testing.T) {
 	}
 
 	_, first := connect(blue)
-	if _, err := dialer(m, green).Dial(ProtocolRaft, "a", 0); !errors.Is(err, &Refusal{Status: StatusWrongCluster}) {
+	if _, err := dialer(m, green).Dial(t.Context(), ProtocolRaft, "a", 0); !errors.Is(err, &Refusal{Status: StatusWrongCluster}) {
 		t.Fatalf("a second cluster: %v", err)
 	}
 	_ = first.Close()

@@ -6,11 +6,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/status"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/internal/attempt"
 )
 
 // serverTime is an instant on a server's two clocks: the nanoseconds since its start, and Unix
@@ -30,8 +28,7 @@ func (s *Server) local(t serverTime) attempt.Time {
 	return attempt.Time{Monotonic: s.started.Add(time.Duration(t.uptime)), Wall: t.wall}
 }
 
-// answerPing replies with this server's clocks and its current log index. Servers before 0.6 reply
-// with an empty message.
+// answerPing replies with this server's clocks and its current log index.
 func (s *Server) answerPing(stream grpc.ServerStream) error {
 	var index uint64
 	if s.cfg.Log != nil {
@@ -47,11 +44,8 @@ func (s *Server) answerPing(stream grpc.ServerStream) error {
 type clockSample struct {
 	received  time.Time
 	roundTrip time.Duration
-	// legacy is set if the server reported no clock, as releases before 0.6 do. Such a server
-	// supports neither expiries nor write IDs.
-	legacy bool
-	clock  serverTime
-	index  uint64
+	clock     serverTime
+	index     uint64
 }
 
 // convert translates the local time t to the server's clocks. It allows for drift, so that the
@@ -66,22 +60,20 @@ func (s *clockSample) convert(t time.Time) serverTime {
 // sampleClock returns a sample of the server's clocks that is at most maxAge old. It pings the
 // server if the cached sample is older.
 func (conn *clientConn) sampleClock(ctx context.Context, maxAge time.Duration) (*clockSample, error) {
-	if s := conn.clock.Load(); s != nil && (s.legacy || time.Since(s.received) <= maxAge) {
+	if s := conn.clock.Load(); s != nil && time.Since(s.received) <= maxAge {
 		return s, nil
 	}
 	var in message
 	defer in.free()
 	sent := time.Now()
-	if err := conn.grpc.Invoke(ctx, pingMethod, mem.BufferSlice{}, &in); err != nil && status.Code(err) != codes.Unimplemented {
+	if err := conn.grpc.Invoke(ctx, pingMethod, mem.BufferSlice{}, &in); err != nil {
 		return nil, err
 	}
 	data, _ := in.first()
-	s := &clockSample{received: time.Now(), roundTrip: time.Since(sent), legacy: len(data) == 0}
-	if r := (reader{rest: data}); !s.legacy {
-		s.clock, s.index = r.serverTime(), r.uvarint()
-		if r.err != nil {
-			return nil, r.err
-		}
+	r := reader{rest: data}
+	s := &clockSample{received: time.Now(), roundTrip: time.Since(sent), clock: r.serverTime(), index: r.uvarint()}
+	if r.err != nil {
+		return nil, r.err
 	}
 	conn.clock.Store(s)
 	return s, nil

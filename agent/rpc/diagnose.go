@@ -12,7 +12,7 @@ import (
 // connection would not reveal a new firewall rule, or a certificate that is no longer accepted.
 // TestDial returns nil if the server is only busy or still starting.
 func (c *Client) TestDial(ctx context.Context, id string) error {
-	conn, err := c.dialer.DialContext(ctx, ProtocolCalls, id, 0)
+	conn, err := c.dialer.Dial(ctx, ProtocolCalls, id, 0)
 	switch {
 	case err == nil:
 		_ = conn.Close()

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/certs/certstest"
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
@@ -30,7 +29,7 @@ func atDistance(t *testing.T, roundTrip time.Duration, test func(*testing.T, *Cl
 			t.Fatal(err)
 		}
 		n := start(t, handler{apply: func(ctx context.Context, r *ApplyRequest) ([]byte, error) {
-			if attempt.Of(ctx).Expired() {
+			if r.Attempt.Expired() {
 				t.Errorf("a command of %d bytes has expired on its way", len(r.Command))
 			}
 			if string(r.Command) == "slow" {

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -48,20 +48,19 @@ func (r *reader) attemptHead(flags byte) (h attemptHead) {
 	return h
 }
 
-// withAttempt returns ctx with the [attempt.Attempt] that a request has carried, if there is one.
-func (s *Server) withAttempt(ctx context.Context, h *attemptHead) context.Context {
+// attemptOf returns the attempt that a request has carried, or the zero value if there is none.
+func (s *Server) attemptOf(h *attemptHead) attempt.Attempt {
 	if !h.expires {
-		return ctx
+		return attempt.Attempt{}
 	}
-	return attempt.With(ctx, &attempt.Attempt{ID: h.id, Expiry: s.local(h.expiry), Repeat: h.repeat, Began: s.local(h.began), After: h.after})
+	return attempt.Attempt{ID: h.id, Expiry: s.local(h.expiry), Repeat: h.repeat, Began: s.local(h.began), After: new(h.after)}
 }
-
-var errLegacyRepeat = &mvcc.Error{Code: mvcc.NotUpgraded, Text: "the server runs a release that cannot recognize a repeated write"}
 
 // expiringCall is a call with side effects, which the server refuses after its expiry.
 type expiringCall struct {
 	to        string
 	head      *request
+	attempt   attempt.Attempt
 	size      int
 	monitored bool
 	do        func(*clientConn) error
@@ -69,14 +68,14 @@ type expiringCall struct {
 
 // callExpiring makes a call that the server must reject after an expiry time.
 //
-// If another agent has set the expiry in ctx, callExpiring passes it on and makes the call once.
+// If another agent has set the expiry, callExpiring passes it on and makes the call once.
 // Otherwise it chooses the expiry itself, and sends the call again with more time if the server
 // rejects it as expired. In that case, it also delays an error with an unknown outcome until the
 // expiry, after which the call can no longer begin to take effect.
 func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
-	a := attempt.Of(ctx)
+	a := call.attempt
 	if a.Inherited() {
-		_, err := c.sendExpiring(ctx, call, a, 0)
+		_, err := c.sendExpiring(ctx, call, 0)
 		return err
 	}
 	lifetime := min(writeLifetime*time.Duration(c.TimeoutFactor()), longWriteLifetime)
@@ -86,9 +85,9 @@ func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
 	lifetime += time.Duration(call.size) * time.Second / writeRate
 	for sends := 1; ; sends++ {
 		sent := time.Now()
-		expiry, err := c.sendExpiring(ctx, call, a, lifetime)
-		if mvcc.CodeOf(err) != mvcc.Expired || a.Shared {
-			if outcomeUnknown(err) && !a.Renewal {
+		expiry, err := c.sendExpiring(ctx, call, lifetime)
+		if mvcc.CodeOf(err) != mvcc.Expired || a.Kind == attempt.Shared {
+			if outcomeUnknown(err) && a.Kind != attempt.Renewal {
 				<-time.After(time.Until(expiry)) // even if ctx is done, because the caller may write again
 			}
 			return err
@@ -103,8 +102,8 @@ func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
 
 // sendExpiring makes a call once, and returns its expiry on this agent's clock. The expiry is zero
 // if the call was not sent or does not expire.
-func (c *Client) sendExpiring(ctx context.Context, call expiringCall, a *attempt.Attempt, lifetime time.Duration) (expiry time.Time, _ error) {
-	pinging, began := false, time.Now()
+func (c *Client) sendExpiring(ctx context.Context, call expiringCall, lifetime time.Duration) (expiry time.Time, _ error) {
+	a, pinging, began := &call.attempt, false, time.Now()
 	err := c.call(ctx, call.to, call.head, call.size, call.monitored, func(conn *clientConn) error {
 		// The conversion of the expiry to the server's clock subtracts an allowance for drift,
 		// which grows with the age of the clock sample. A write that expires soon therefore needs a
@@ -116,18 +115,12 @@ func (c *Client) sendExpiring(ctx context.Context, call expiringCall, a *attempt
 		if a.Urgent() {
 			lifetime -= time.Since(began)
 		}
-		switch {
-		case err != nil:
+		if err != nil {
 			pinging = true
 			return err
-		case sample.legacy && a.Repeat:
-			return errLegacyRepeat
-		case sample.legacy:
-			a.Untracked, call.head.attempt = true, attemptHead{}
-		default:
-			expiry = expiryOf(ctx, a, lifetime+2*sample.roundTrip+flowControlTime(call.size, min(sample.roundTrip, conn.raw.roundTrip)))
-			call.head.attempt = headOf(a, sample, expiry, call.head.datacenter == "")
 		}
+		expiry = expiryOf(ctx, a, lifetime+2*sample.roundTrip+flowControlTime(call.size, min(sample.roundTrip, conn.raw.roundTrip)))
+		call.head.attempt = headOf(a, sample, expiry, call.head.datacenter == "")
 		if err = call.do(conn); mvcc.CodeOf(err) == mvcc.Expired {
 			conn.clock.Store(nil) // discard the sample, because a clock may have jumped
 		}
@@ -165,18 +158,18 @@ func expiryOf(ctx context.Context, a *attempt.Attempt, lifetime time.Duration) t
 // is true if the write stays in this datacenter, because log indexes are meaningful only there.
 //
 // For a local attempt that is not a repetition, headOf also stores the server's log index in
-// a.After. The write has not taken effect yet, so its entry will have a higher index. That index
+// *a.After. The write has not taken effect yet, so its entry will have a higher index. That index
 // can be up to maxSampleAge old, so if the leader lacks the results of the entries since then, a
 // repeated write's outcome is unknown.
 func headOf(a *attempt.Attempt, sample *clockSample, expiry time.Time, local bool) attemptHead {
 	h := attemptHead{expires: true, id: a.ID, expiry: sample.convert(expiry), repeat: a.Repeat}
 	switch {
 	case a.Repeat && local:
-		h.began, h.after = sample.convert(a.Began.Earliest()), a.After
+		h.began, h.after = sample.convert(a.Began.Earliest()), *a.After
 	case a.Repeat:
 		h.began = sample.convert(a.Began.Earliest())
-	case local:
-		a.After = sample.index
+	case local && a.After != nil:
+		*a.After = sample.index
 	}
 	return h
 }

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -19,8 +19,8 @@ func withLink(t *testing.T, apply func(*attempt.Attempt) error, test func(*testi
 		network := memnet.New(1, time.Millisecond)
 		server, agent := network.Host("a", netip.MustParseAddr("127.0.0.1")), network.Host("b", netip.MustParseAddr("127.0.0.2"))
 		n := start(t, handler{
-			apply: func(ctx context.Context, _ *ApplyRequest) ([]byte, error) { return nil, apply(attempt.Of(ctx)) },
-			query: func(ctx context.Context, _ *QueryRequest, _ func(Reply) error) error { return apply(attempt.Of(ctx)) },
+			apply: func(_ context.Context, r *ApplyRequest) ([]byte, error) { return nil, apply(&r.Attempt) },
+			query: func(_ context.Context, r *QueryRequest, _ func(Reply) error) error { return apply(&r.Attempt) },
 		}, func(mc *MuxConfig, _ *ServerConfig) {
 			mc.Listener.Close()
 			mc.Listener, _ = server.Listen(0)
@@ -43,14 +43,14 @@ func connection(t *testing.T, c *Client) *clientConn {
 }
 
 func TestUnknownOutcomeIsReportedAfterTheExpiry(t *testing.T) {
-	for _, renewal := range []bool{false, true} {
+	for kind, renewal := range map[attempt.Kind]bool{attempt.Ordinary: false, attempt.Renewal: true} {
 		var received chan *attempt.Attempt
 		withLink(t, func(a *attempt.Attempt) error { received <- a; return nil }, func(t *testing.T, c *Client, network *memnet.Network) {
 			received = make(chan *attempt.Attempt, 1)
 			network.Cut("a", "b")
-			ctx, cancel := context.WithCancel(attempt.With(t.Context(), &attempt.Attempt{Renewal: renewal}))
+			ctx, cancel := context.WithCancel(t.Context())
 			time.AfterFunc(10*time.Millisecond, cancel)
-			_, err := c.Apply(ctx, "a", &ApplyRequest{})
+			_, err := c.Apply(ctx, "a", &ApplyRequest{Attempt: attempt.Attempt{Kind: kind}})
 			if expired := (<-received).Expired(); !outcomeUnknown(err) || expired == renewal {
 				t.Errorf("renewal: %t: got %v, and expired is %t", renewal, err, expired)
 			}
@@ -67,7 +67,7 @@ func TestRelayedTimeoutIsReportedAfterTheExpiry(t *testing.T) {
 			relayed = a
 			return &mvcc.Error{Code: code, Text: "the leader is unreachable"}
 		}, func(t *testing.T, c *Client, _ *memnet.Network) {
-			_, err := c.Apply(attempt.With(t.Context(), attempt.First()), "a", &ApplyRequest{})
+			_, err := c.Apply(t.Context(), "a", &ApplyRequest{Attempt: attempt.First(attempt.Ordinary)})
 			if mvcc.CodeOf(err) != code || relayed.Expired() != wantExpired {
 				t.Errorf("code %d: got %v, and expired is %t", code, err, relayed.Expired())
 			}
@@ -79,14 +79,14 @@ func TestExpiredWriteGetsMoreTime(t *testing.T) {
 	for delay, want := range map[time.Duration]mvcc.Code{1500 * time.Millisecond: 0, 20 * time.Second: 0, maxWriteLifetime: mvcc.RetryLater} {
 		withLink(t, func(a *attempt.Attempt) error {
 			if time.Sleep(delay); a.Expired() {
-				return attempt.ErrExpired
+				return mvcc.ErrExpired
 			}
 			return nil
 		}, func(t *testing.T, c *Client, _ *memnet.Network) {
 			if _, err := c.Apply(t.Context(), "a", &ApplyRequest{}); mvcc.CodeOf(err) != want {
 				t.Errorf("with a leader that takes %v: got %v, want code %d", delay, err, want)
 			}
-			if _, err := c.Apply(attempt.With(t.Context(), &attempt.Attempt{Shared: true}), "a", &ApplyRequest{}); mvcc.CodeOf(err) != mvcc.Expired {
+			if _, err := c.Apply(t.Context(), "a", &ApplyRequest{Attempt: attempt.Attempt{Kind: attempt.Shared}}); mvcc.CodeOf(err) != mvcc.Expired {
 				t.Errorf("a shared write got %v, want it to stay expired", err)
 			}
 		})
@@ -102,10 +102,11 @@ func TestWriteThatOutlastsItsClientsIsNotAdmitted(t *testing.T) {
 			time.AfterFunc(writeLifetime*3/2, network.Heal)
 			ctx, cancel := context.WithTimeout(t.Context(), writeLifetime/2)
 			defer cancel()
+			var r ApplyRequest
 			if shared {
-				ctx = attempt.With(t.Context(), &attempt.Attempt{Shared: true})
+				ctx, r.Attempt.Kind = t.Context(), attempt.Shared
 			}
-			if _, err := c.Apply(attempt.Detach(ctx), "a", &ApplyRequest{}); err == nil || admitted {
+			if _, err := c.Apply(attempt.Detach(ctx), "a", &r); err == nil || admitted {
 				t.Errorf("%s: got %v, and admitted is %t", name, err, admitted)
 			}
 		})
@@ -116,8 +117,8 @@ func TestLateCallWithSideEffectsIsRefused(t *testing.T) {
 	served := false
 	withLink(t, func(*attempt.Attempt) error { served = true; return nil }, func(t *testing.T, c *Client, network *memnet.Network) {
 		network.CutFor("b", "a", 2*time.Second)
-		ctx := attempt.With(t.Context(), &attempt.Attempt{Expiry: attempt.Now().Add(time.Second)})
-		if err := c.Query(ctx, "a", &QueryRequest{Expires: true}, nil); mvcc.CodeOf(err) != mvcc.Expired || served {
+		r := &QueryRequest{Expires: true, Attempt: attempt.Attempt{Expiry: attempt.Now().Add(time.Second)}}
+		if err := c.Query(t.Context(), "a", r, nil); mvcc.CodeOf(err) != mvcc.Expired || served {
 			t.Errorf("got %v, and served is %t", err, served)
 		}
 	})
@@ -131,21 +132,6 @@ func TestFailedPingLeavesWriteUnsent(t *testing.T) {
 			t.Errorf("got %v, want an unsent call", err)
 		}
 		network.Heal()
-	})
-}
-
-func TestEarlierReleaseGetsNoRepetition(t *testing.T) {
-	var received []*attempt.Attempt
-	withLink(t, func(a *attempt.Attempt) error { received = append(received, a); return nil }, func(t *testing.T, c *Client, _ *memnet.Network) {
-		connection(t, c).clock.Store(&clockSample{legacy: true})
-		a := attempt.First()
-		if _, err := c.Apply(attempt.With(t.Context(), a), "a", &ApplyRequest{}); err != nil || !a.Untracked || received[0].Inherited() {
-			t.Fatalf("got %v for %+v, and the server got %+v", err, a, received)
-		}
-		a.Repeat = true
-		if _, err := c.Apply(attempt.With(t.Context(), a), "a", &ApplyRequest{}); err == nil || len(received) != 1 {
-			t.Errorf("the repetition got %v, and the server got %d calls", err, len(received))
-		}
 	})
 }
 

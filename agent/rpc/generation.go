@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"context"
 	"encoding/binary"
 
 	"google.golang.org/grpc/mem"
@@ -11,7 +10,7 @@ import (
 
 // Denial is the error for a read that ACLs have denied. Meta holds the server's [mvcc.Generation],
 // [mvcc.Lineage] and KnownLeader, with which the calling agent can tell a revoked token from one
-// that the servers have lost in a loss of data. An agent of an earlier release receives only Err.
+// that the servers have lost in a loss of data.
 type Denial struct {
 	Err  error
 	Meta mvcc.Meta
@@ -21,18 +20,6 @@ func (d *Denial) Error() string { return d.Err.Error() }
 
 // Unwrap returns Err, which has the code [mvcc.Denied].
 func (d *Denial) Unwrap() error { return d.Err }
-
-// acceptedMeta returns meta without the fields that the calling agent's release cannot decode.
-func acceptedMeta(ctx context.Context, meta mvcc.Meta) mvcc.Meta {
-	if (!meta.Generation.Known && !meta.Cached) || accepts(ctx, lineages) {
-		return meta
-	}
-	meta.Lineage = (mvcc.Lineage{})
-	if !accepts(ctx, generations) {
-		meta.Generation, meta.Cached = mvcc.Generation{}, false
-	}
-	return meta
-}
 
 // encodeDenial encodes the final message of a call that has failed with a [Denial].
 func encodeDenial(meta mvcc.Meta, text string) mem.BufferSlice {

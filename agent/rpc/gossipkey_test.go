@@ -48,7 +48,7 @@ func treatment(t *testing.T, c *Client) string {
 		result = []byte("stranger")
 	}
 	if !c.cfg.Remote {
-		conn, err := c.dialer.Dial(ProtocolRaft, "a", 0)
+		conn, err := c.dialer.Dial(t.Context(), ProtocolRaft, "a", 0)
 		if (err == nil) != (string(result) == "server") {
 			t.Errorf("a %s dials Raft: %v", result, err)
 		}
@@ -104,7 +104,7 @@ func TestOutsiderGetsOnlyTheStatus(t *testing.T) {
 	}
 	n.mux.etcd.served.Store(true)
 	for _, protocol := range []byte{ProtocolRaft, ProtocolEtcd} {
-		if _, err := outsider.dialer.Dial(protocol, "a", 0); !errors.Is(err, &Refusal{Status: StatusNoKey}) {
+		if _, err := outsider.dialer.Dial(t.Context(), protocol, "a", 0); !errors.Is(err, &Refusal{Status: StatusNoKey}) {
 			t.Errorf("protocol %d: %v", protocol, err)
 		}
 	}
@@ -144,14 +144,14 @@ func TestProofIsValidForOneSessionAndDirection(t *testing.T) {
 		relayed <- err
 		_, _ = conn.Write(append([]byte{byte(StatusAccepted)}, h.proof[:]...))
 	})
-	if _, err := reflecting.Dial(ProtocolRaft, "a", 0); !strings.Contains(fmt.Sprint(err), "wrong proof") {
+	if _, err := reflecting.Dial(t.Context(), ProtocolRaft, "a", 0); !strings.Contains(fmt.Sprint(err), "wrong proof") {
 		t.Errorf("a reflected proof: %v", err)
 	}
 	if err := <-relayed; !errors.Is(err, &Refusal{Status: StatusNoKey}) {
 		t.Errorf("a relayed proof: %v", err)
 	}
 	silent := impostor(t, func(conn net.Conn, _ hello) { _, _ = conn.Write([]byte{byte(StatusAccepted)}) })
-	if _, err := silent.Dial(ProtocolRaft, "a", 0); !strings.Contains(fmt.Sprint(err), "did not send its proof") {
+	if _, err := silent.Dial(t.Context(), ProtocolRaft, "a", 0); !strings.Contains(fmt.Sprint(err), "did not send its proof") {
 		t.Errorf("no proof: %v", err)
 	}
 }
@@ -181,11 +181,11 @@ func TestConnectionsWithoutAValidKeyEnd(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
 	n, current := startSecured(t, Security{Key: &KeyPolicy{Keys: [][]byte{oldKey}}})
-	member, err := client(t, n, func(cfg *ClientConfig) { cfg.Key = keyed(oldKey) }).dialer.Dial(ProtocolRaft, "a", 0)
+	member, err := client(t, n, func(cfg *ClientConfig) { cfg.Key = keyed(oldKey) }).dialer.Dial(t.Context(), ProtocolRaft, "a", 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	outsider, err := dialer(n.mux, none).Dial(ProtocolCalls, "a", 0)
+	outsider, err := dialer(n.mux, none).Dial(t.Context(), ProtocolCalls, "a", 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -261,7 +261,7 @@ func TestOnlyAnOfferFallsBackToPlainText(t *testing.T) {
 	}()
 	for _, key := range [][]byte{nil, newKey} {
 		d := Dialer{Offer: anonymousTLS, Key: keyed(key), Resolve: func(string) (string, error) { return l.Addr().String(), nil }}
-		conn, err := d.Dial(ProtocolRaft, "a", 0)
+		conn, err := d.Dial(t.Context(), ProtocolRaft, "a", 0)
 		if (err == nil) != (key == nil) {
 			t.Errorf("with the key %q: %v", key, err)
 		}
@@ -290,7 +290,7 @@ func TestTunnelToASecuredPortNeedsACredential(t *testing.T) {
 		n.mux.Relayed(ProtocolEtcd, c.needsCredential)
 		d := dialer(n.mux, blue)
 		d.Key = keyed(c.key)
-		conn, err := d.Dial(ProtocolEtcd, "a", 0)
+		conn, err := d.Dial(t.Context(), ProtocolEtcd, "a", 0)
 		if (err != nil) != c.refused {
 			t.Errorf("%+v: %v", c, err)
 		}

@@ -46,7 +46,7 @@ func rawPreface(t testing.TB, conn net.Conn) *raw {
 // dialRaw performs the handshake with a node, and sends the HTTP/2 preface.
 func dialRaw(t testing.TB, n *node) *raw {
 	t.Helper()
-	conn, err := dialer(n.mux, blue).Dial(ProtocolCalls, "a", 0)
+	conn, err := dialer(n.mux, blue).Dial(t.Context(), ProtocolCalls, "a", 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestGarbage(t *testing.T) {
 		"noise later": append(append([]byte(http2.ClientPreface), 0, 0, 0, 4, 0, 0, 0, 0, 0), pattern(4096)...),
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn, err := dialer(n.mux, blue).Dial(ProtocolCalls, "a", 0)
+			conn, err := dialer(n.mux, blue).Dial(t.Context(), ProtocolCalls, "a", 0)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -128,11 +128,10 @@ const (
 	// which has 16 MiB, and some overhead.
 	MaxRequestBytes = 17 << 20
 
-	// MaxBodyBytes is the largest result of a command, and the largest reply body that
-	// older agents accept.
+	// MaxBodyBytes is the largest result of a command.
 	MaxBodyBytes = 64 << 20
 
-	// maxReplyBytes is the largest body of one reply for current agents: the largest slice
+	// maxReplyBytes is the largest body of one reply: the largest slice
 	// on a 32-bit system. Memory is allocated as the data arrives.
 	maxReplyBytes = 1<<31 - 1
 

@@ -76,7 +76,7 @@ func TestDial(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := serve(t, c.theirs)
-			conn, err := dialer(m, c.here).Dial(c.protocol, c.target, 0)
+			conn, err := dialer(m, c.here).Dial(t.Context(), c.protocol, c.target, 0)
 			if c.refused != 0 {
 				if !errors.Is(err, &Refusal{Status: c.refused}) {
 					t.Fatalf("error %v, want a refusal: %s", err, c.refused)
@@ -108,7 +108,7 @@ func TestRefusalsInTheLog(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- m.Run(ctx) }()
-	_, err = dialer(m, green).Dial(ProtocolRaft, "a", 0)
+	_, err = dialer(m, green).Dial(t.Context(), ProtocolRaft, "a", 0)
 	cancel()
 	if runErr := <-ended; runErr != nil || !errors.Is(err, &Refusal{Status: StatusWrongCluster}) {
 		t.Errorf("Run: %v, Dial: %v", runErr, err)
@@ -178,7 +178,7 @@ func TestDialFails(t *testing.T) {
 		{"no answer to the hello", silent, "a", "did not respond to the handshake"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, err := Dialer{ID: "b", Resolve: c.resolve}.Dial(ProtocolRaft, c.target, 2*time.Second)
+			_, err := Dialer{ID: "b", Resolve: c.resolve}.Dial(t.Context(), ProtocolRaft, c.target, 2*time.Second)
 			if err == nil || !strings.Contains(err.Error(), c.says) {
 				t.Fatalf("error %v, want one that says %q", err, c.says)
 			}
@@ -219,7 +219,7 @@ func TestRawHello(t *testing.T) {
 
 func TestRaftListenerClosed(t *testing.T) {
 	m := serve(t, blue)
-	waiting, err := dialer(m, blue).Dial(ProtocolRaft, "a", 0)
+	waiting, err := dialer(m, blue).Dial(t.Context(), ProtocolRaft, "a", 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -235,7 +235,7 @@ func TestRaftListenerClosed(t *testing.T) {
 	if _, err := m.Raft().Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Accept after Close: %v", err)
 	}
-	if _, err := dialer(m, blue).Dial(ProtocolRaft, "a", 0); !errors.Is(err, &Refusal{Status: StatusNotServed}) {
+	if _, err := dialer(m, blue).Dial(t.Context(), ProtocolRaft, "a", 0); !errors.Is(err, &Refusal{Status: StatusNotServed}) {
 		t.Errorf("Dial after Close: %v", err)
 	}
 }
@@ -253,7 +253,7 @@ func TestCloseWhileAccepting(t *testing.T) {
 	if err := <-accepted; !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Accept while closing: %v", err)
 	}
-	if _, err := dialer(m, blue).Dial(ProtocolRaft, "a", 0); err == nil {
+	if _, err := dialer(m, blue).Dial(t.Context(), ProtocolRaft, "a", 0); err == nil {
 		t.Error("a closed Mux was reached")
 	}
 }

@@ -24,7 +24,7 @@ func (c *Client) Query(ctx context.Context, to string, r *QueryRequest, each fun
 		return c.query(ctx, conn, &head, r, each)
 	}
 	if r.Expires {
-		return c.callExpiring(ctx, expiringCall{to, &head, len(r.Query), r.Short, do})
+		return c.callExpiring(ctx, expiringCall{to, &head, r.Attempt, len(r.Query), r.Short, do})
 	}
 	return c.call(ctx, to, &head, len(r.Query), r.Short, do)
 }

@@ -41,7 +41,7 @@ func TestServersWithoutTLS(t *testing.T) {
 			ID: "b", Cluster: cluster(blue), Resolve: func(string) (string, error) { return address, nil },
 			TLS: func() *tls.Config { return &tls.Config{ServerName: "a", RootCAs: x509.NewCertPool()} },
 		}
-		_, err := d.Dial(ProtocolRaft, "a", 0)
+		_, err := d.Dial(t.Context(), ProtocolRaft, "a", 0)
 		if !errors.Is(err, &Refusal{Status: StatusNoTLS}) || !strings.Contains(err.Error(), "the server has no TLS certificate (cert_file)") {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -106,7 +106,7 @@ func TestStricterSettingsApplyToOpenConnections(t *testing.T) {
 		})
 		caller := client(t, n, func(cfg *ClientConfig) { cfg.TLS = c.dial })
 		apply := func() error { _, err := caller.Apply(t.Context(), "a", &ApplyRequest{}); return err }
-		raftConn, err := caller.dialer.Dial(ProtocolRaft, "a", 0)
+		raftConn, err := caller.dialer.Dial(t.Context(), ProtocolRaft, "a", 0)
 		if err := errors.Join(err, apply()); err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
+
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // This file sends replies, including those whose bodies are not in memory.
@@ -80,13 +82,12 @@ func sendReply(stream grpc.ServerStream, r Reply) error {
 		r.Source, r.Digest = r.Large.source(), r.Large.digest
 	}
 	size := r.Size()
-	if size > MaxBodyBytes {
-		if err := checkReplySize(stream.Context(), size); err != nil {
-			return err
-		}
+	if size > maxReplyBytes {
+		return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf(
+			"the response has %d bytes, the limit is %d for the agent that forwarded the request; request less data or query the leader directly", size, maxReplyBytes)}
 	}
-	a := answer{meta: acceptedMeta(stream.Context(), r.Meta), more: r.More, same: r.Same}
-	if size > LargeBytes && accepts(stream.Context(), digests) {
+	a := answer{meta: r.Meta, more: r.More, same: r.Same}
+	if size > LargeBytes {
 		a.digest = r.Digest
 	}
 	head, first := a.append(newHead(headRoom, size), size, partBytes)

@@ -43,11 +43,9 @@ const (
 	answerCached      byte = 1 << 5
 	answerLineage     byte = 1 << 6 // an mvcc.Lineage follows the mvcc.Generation
 
-	// This flag is sent in the upper bits of the byte that holds a reply's consistency mode. Older
-	// agents ignore unknown bits there, but would reject an unknown bit in the flags byte.
+	// These flags are sent in the upper bits of the byte that holds a reply's consistency mode.
 	modeFiltered byte = 1 << 7 // ACLs have removed items from the result
-	// This flag is in the same byte, and is sent only to callers that have announced [digests].
-	modeDigest byte = 1 << 6 // a Digest precedes the length
+	modeDigest   byte = 1 << 6 // a Digest precedes the length
 
 	// The kinds of errors in a replyError message.
 	errorCoded    byte = 1 // an mvcc.Error
@@ -57,22 +55,9 @@ const (
 	errorDenial   byte = 5 // a Denial, with its metadata before the text
 )
 
-// largeReplies is the word with which a client announces in its gRPC user agent that it accepts
-// bodies of up to maxReplyBytes. It is not a request flag because older servers reject unknown
-// flags.
-const largeReplies = "muster-large-replies"
-
-// generations is the word with which a client announces in its gRPC user agent that it accepts the
-// flags answerGeneration and answerCached, and the error kind errorDenial.
-const generations = "muster-generations"
-
-// lineages is the word with which a client announces in its gRPC user agent that it accepts the
-// flag answerLineage.
-const lineages = "muster-lineages"
-
-// digests is the word with which a client announces in its gRPC user agent that it accepts the flag
-// modeDigest.
-const digests = "muster-digests"
+// userAgent lists the extensions of the reply format that a client accepts. Servers of release 0.16
+// use an extension only if the client announces it.
+const userAgent = "muster-large-replies muster-generations muster-lineages muster-digests"
 
 // inlineBytes is the largest body that is copied into the same buffer as its header. A longer body
 // is passed to gRPC without a copy.

@@ -5,9 +5,9 @@ import (
 
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/host"
+	"github.com/muster-sd/muster/agent/internal/discovery"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/membership"
@@ -30,7 +30,7 @@ type Describer struct {
 	Sessions  *leader.Sessions
 	Local     Registry
 	// Copies holds the counters of the agent's discovery caches.
-	Copies *forward.CopyCounts
+	Copies *discovery.Counts
 	Certs  *certs.Store
 	// Node returns the agent's node as it should currently appear in the catalog.
 	Node func() *catalog.Node

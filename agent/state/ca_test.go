@@ -15,9 +15,9 @@ func TestCAIsReplacedOnlyByARestoredOne(t *testing.T) {
 		want string
 	}{
 		{"second creation", create(current, "b"), "a"},
-		{"snapshot without a CA", newView().Replacing(current, 9), "a"},
-		{"snapshot with a CA", create(newView(), "b").Replacing(current, 9), "b"},
-		{"no CA at all", newView().Replacing(newView(), 9), ""},
+		{"snapshot without a CA", newView().replacing(t, current), "a"},
+		{"snapshot with a CA", create(newView(), "b").replacing(t, current), "b"},
+		{"no CA at all", newView().replacing(t, newView()), ""},
 	} {
 		if certificate, key := c.view.CA(); string(certificate) != c.want || string(key) != c.want || c.view.Hash() != c.view.Recount() {
 			t.Errorf("%s: got %q and %q, want %q", c.name, certificate, key, c.want)

@@ -26,7 +26,8 @@ func (v *View) lastDerived() *derived {
 	return v.derived
 }
 
-// Summary is like [health.Table.Summary], but reuses the per-service results of earlier calls.
+// Summary returns the result of a [health.SummaryQuery]. It reuses the per-service results of earlier
+// calls.
 // seesNode and seesService select the names that the caller may read. Pass nil to select all names,
 // which is faster than passing a function that always returns true.
 func (v *View) Summary(seesNode, seesService func(name string) bool, w *mvcc.Watch) (*health.Summary, uint64) {

@@ -131,7 +131,7 @@ func TestIncrementalListsEqualTheFullComputation(t *testing.T) {
 			}
 			services, _ := v.services(&catalog.Services{}, nil)
 			fullServices, _ := v.Catalog.Services(&catalog.Services{}, nil)
-			full, _ := v.Health.Summary(v.Catalog, all, all, nil)
+			full := v.Health.Summarize(v.Catalog, v.Health.Tally(v.Catalog, nil), all, all)
 			for name, c := range map[string]struct{ got, want any }{
 				"services":                {services, fullServices},
 				"full summary":            {full, plainSummary(v, all, all)},

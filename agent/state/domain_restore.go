@@ -230,7 +230,7 @@ func (v *View) ProvenVersion() int {
 	case v.UsesStores() || v.ACL.Source().Cluster != "":
 		return StoresVersion
 	}
-	return ReleasedVersion
+	return FirstVersion
 }
 
 func (tx *Txn) stage(c *RestorePart) error {

@@ -35,9 +35,6 @@ func MayGrow(cmd any) bool {
 	return spec != nil && !spec.noRateLimit && (spec.grows == nil || spec.grows(cmd))
 }
 
-// Grows reports whether [View.Growth] is more than [NoGrowth].
-func (v *View) Grows(cmd any) bool { return v.Growth(cmd) != NoGrowth }
-
 // Growth returns the class of data that a client's command would add to v. It may do a dry run,
 // which takes as long as applying the command.
 func (v *View) Growth(cmd any) Growth {

@@ -40,16 +40,6 @@ type Amount struct {
 	Size  int64
 }
 
-// Inspect counts the rows of v.
-func (v *View) Inspect(o InspectOptions) Inspection {
-	in, rows := newInspector(o), newRowEncoder()
-	v.Rows(func(row any) bool {
-		in.add(row, len(rows.inPlace(nil, row))-1+rowHead)
-		return true
-	})
-	return in.result()
-}
-
 // inspector accumulates an [Inspection].
 type inspector struct {
 	options        InspectOptions

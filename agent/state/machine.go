@@ -147,22 +147,6 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 // Release does nothing, because the garbage collector frees the view.
 func (s snapshot) Release() {}
 
-// Replay applies the changes in steps to v, and returns the resulting view. It is used to verify
-// the history: the result must have the same rows and hash as the view of the last step. The
-// history omits the etcd and ZooKeeper stores, so compare [View.Recount] instead if they are in
-// use.
-func (v *View) Replay(steps []Record) *View {
-	rows := newRowEncoder()
-	for _, r := range steps {
-		tx := v.begin(rows, r.View.Index, r.View.At)
-		for _, c := range r.Changes {
-			tx.load(c.Before, c.After)
-		}
-		v = tx.commit()
-	}
-	return v
-}
-
 // Recount recomputes the state hash from all rows.
 func (v *View) Recount() mvcc.Sum {
 	var sum mvcc.Sum

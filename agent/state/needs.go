@@ -11,17 +11,16 @@ const ProtocolVersion = 13
 // it, so a cluster without such an entry can still return to the previous release.
 const BaseVersion = 12
 
-// ReleasedVersion is the protocol version that every release supports. Commands up to it
-// need no version check.
-const ReleasedVersion = 2
+// PreviousVersion is the protocol version of the previous release. Gossip refuses older servers, so
+// commands up to this version need no check.
+const PreviousVersion = 13
+
+// FirstVersion is the protocol version of the first release.
+const FirstVersion = 2
 
 // The protocol versions that introduced features, oldest first. Not every feature has a constant:
 // if only the declaration of a command or row needs the version, it states the number directly.
 const (
-	// HashVersion introduced state hashes in the log.
-	HashVersion = 2
-	// CoordinateVersion introduced network coordinates.
-	CoordinateVersion = 4
 
 	// StoresVersion introduced the etcd and ZooKeeper stores.
 	StoresVersion = 6
@@ -29,13 +28,9 @@ const (
 	TrafficVersion = 6
 	// MigrationVersion introduced migrations from Consul.
 	MigrationVersion = 6
-	// WANVersion introduced the WAN gossip pool.
-	WANVersion = 6
 
 	// RestoreVersion introduced restores through the log, and lock delays that the leader ends.
 	RestoreVersion = 7
-	// HashPollVersion introduced servers that report their hash on request.
-	HashPollVersion = 7
 
 	// BatchVersion introduced batches of etcd writes.
 	BatchVersion = 8
@@ -56,9 +51,6 @@ const (
 	ClaimsVersion = 9
 	// percentVersion introduced traffic policy rules with percentages.
 	percentVersion = 9
-	// SpillVersion introduced servers that keep the uploaded snapshot of a restore in a temporary
-	// file instead of in memory.
-	SpillVersion = 9
 
 	// GenerationVersion introduced [mvcc.Generation], by which agents detect a loss of data, and
 	// restores that keep registrations.
@@ -102,17 +94,8 @@ type Need struct {
 // an unknown field would make it diverge.
 type Needs map[byte]Need
 
-// CommandNeeds returns the minimum protocol versions of all declared commands.
-func CommandNeeds() Needs {
-	needs := Needs{}
-	for _, c := range schema.commands.all {
-		needs[c.kind] = c.need
-	}
-	return needs
-}
-
-// Of returns the protocol version required to apply a log entry. A nil Needs is
-// equivalent to [CommandNeeds].
+// Of returns the protocol version required to apply a log entry. A nil Needs has the
+// versions of the declared commands.
 func (n Needs) Of(entry []byte) (int, error) {
 	if len(entry) == 0 {
 		return 0, fmt.Errorf("the log entry is empty")
@@ -137,20 +120,13 @@ func (n Needs) Of(entry []byte) (int, error) {
 // IgnoresAbsentServers reports whether a log entry may be proposed while the protocol version of an
 // absent server is unknown.
 func IgnoresAbsentServers(entry []byte) bool {
-	// Allow a restore with short numbers (see [Restore.ShortNumbers]) although a server is absent.
-	// The restore would otherwise have to use long numbers, and a later restore of the same
-	// snapshot with short numbers would make indexes decrease. An absent server that is too old
-	// merely stops at this entry.
-	if needsProtocol13(entry) && entry[0] == kindRestore {
-		return true
-	}
 	return len(entry) > 0 && schema.commands.byKind[entry[0]] != nil && schema.commands.byKind[entry[0]].ignoresAbsent
 }
 
 // MinProtocol returns the protocol version that a server needs to load and serve v, and names the
 // data that requires it. It visits every row.
 func (v *View) MinProtocol() (version int, cause string) {
-	version = ReleasedVersion
+	version = FirstVersion
 	if v.ACL.Source().Cluster != "" { // older servers load the replication source but ignore it
 		version, cause = 6, "ACL replication"
 	}

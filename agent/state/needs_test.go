@@ -23,7 +23,7 @@ func TestMinProtocol(t *testing.T) {
 		version int
 		cause   string
 	}{
-		{&kv.Entry{Key: "a"}, ReleasedVersion, ""},
+		{&kv.Entry{Key: "a"}, FirstVersion, ""},
 		{&kv.Entry{Key: "a", Life: 1}, 4, "KV"},
 		{&acl.Mark{Name: "tokens"}, 3, "ACLMark"},
 		{&acl.Mark{Name: "source/01"}, 6, "ACL replication"},

@@ -95,8 +95,8 @@ func TestShortNumbersNeedProtocol13(t *testing.T) {
 			t.Fatal(err)
 		}
 		version, err := Needs(nil).Of(entry)
-		if err != nil || (version == ShortNumbersVersion) != short || (entry[1] > formatExpect) != short || IgnoresAbsentServers(entry) != short {
-			t.Errorf("short numbers %t: protocol %d, format %d, ignores absent servers %t, error %v", short, version, entry[1], IgnoresAbsentServers(entry), err)
+		if err != nil || (version == ShortNumbersVersion) != short || (entry[1] > formatExpect) != short {
+			t.Errorf("short numbers %t: protocol %d, format %d, error %v", short, version, entry[1], err)
 		}
 	}
 	l := newLogged(t, today)

@@ -17,7 +17,7 @@ func TestRecordedProtocol(t *testing.T) {
 	if needed, _ := v.MinProtocol(); v.ProvenVersion() != recordVersion+1 || needed != recordVersion+1 {
 		t.Errorf("after a lower version and a restore, the state proves %d and needs %d", v.ProvenVersion(), needed)
 	}
-	if needed, cause := v.Portable().MinProtocol(); needed != ReleasedVersion {
+	if needed, cause := v.Portable().MinProtocol(); needed != FirstVersion {
 		t.Errorf("a snapshot file needs version %d for %s", needed, cause)
 	}
 	l.checkRestarts()

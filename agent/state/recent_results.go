@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -100,20 +100,20 @@ func (m *Machine) Position() uint64 {
 // has one, and otherwise its start time. The start time is less reliable: it is too late if the
 // sender was paused and its clocks did not notice. It is needed for a write from another
 // datacenter, which has no usable index.
-func (m *Machine) Recall(a *attempt.Attempt) *Result {
+func (m *Machine) Recall(tag attempt.Tag, a attempt.Attempt) *Result {
 	r := &m.recent
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, recent := range slices.Backward(r.results) {
-		if recent.tag == a.Tag {
+		if recent.tag == tag {
 			return new(recent.result)
 		}
-		if recent.index <= a.After {
+		if recent.index <= *a.After {
 			break
 		}
 	}
-	complete := a.After >= r.gapIndex
-	if a.After == 0 {
+	complete := *a.After >= r.gapIndex
+	if *a.After == 0 {
 		complete = a.Began.Earliest().After(r.gapTime)
 	}
 	if complete && m.View().Protocol() >= tagVersion {

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -15,7 +14,7 @@ import (
 func TestAdoptionForgetsRecentWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, diverged := &taggedLog{Machine: NewMachine(), t: t}, &taggedLog{Machine: NewMachine(), t: t}
-		both := func(cmd any) *attempt.Attempt {
+		both := func(cmd any) *write {
 			a := leader.begin()
 			leader.apply(a, cmd)
 			diverged.apply(a, cmd)
@@ -27,13 +26,13 @@ func TestAdoptionForgetsRecentWrites(t *testing.T) {
 		if err := diverged.Adopt(offered(t, leader.Machine)); err != nil {
 			t.Fatal(err)
 		}
-		for name, a := range map[string]*attempt.Attempt{"applied": applied, "skipped": skipped} {
-			if result := diverged.Recall(a); result == nil || result.Err == nil || result.Err.Code != mvcc.Timeout {
+		for name, a := range map[string]*write{"applied": applied, "skipped": skipped} {
+			if result := diverged.recall(a); result == nil || result.Err == nil || result.Err.Code != mvcc.Timeout {
 				t.Errorf("the %s write has the result %+v, want an unknown outcome", name, result)
 			}
 		}
 		diverged.index = leader.index
-		if result := diverged.Recall(diverged.begin()); result != nil {
+		if result := diverged.recall(diverged.begin()); result != nil {
 			t.Errorf("a write that began after the adoption has the result %+v, want none", result)
 		}
 	})

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -22,15 +22,23 @@ type taggedLog struct {
 	index uint64
 }
 
-// begin returns the attempt of a write that starts now.
-func (l *taggedLog) begin() *attempt.Attempt {
-	time.Sleep(time.Millisecond)
-	a := attempt.First()
-	a.Tag, a.After = a.ID.Tag("token"), l.Position()
-	return a
+// write is a client's write, as the leader knows it.
+type write struct {
+	attempt.Attempt
+	Tag attempt.Tag
 }
 
-func (l *taggedLog) apply(a *attempt.Attempt, cmd any) {
+func (l *taggedLog) recall(w *write) *Result { return l.Recall(w.Tag, w.Attempt) }
+
+// begin returns a write that starts now.
+func (l *taggedLog) begin() *write {
+	time.Sleep(time.Millisecond)
+	a := attempt.First(attempt.Ordinary)
+	*a.After = l.Position()
+	return &write{a, a.ID.Tag("token")}
+}
+
+func (l *taggedLog) apply(a *write, cmd any) {
 	data, err := Encode(cmd, 1, mvcc.Origin{})
 	if err != nil {
 		l.t.Fatal(err)
@@ -40,7 +48,7 @@ func (l *taggedLog) apply(a *attempt.Attempt, cmd any) {
 }
 
 // addResult records a result for the attempt a, with a payload of size bytes.
-func (l *taggedLog) addResult(a *attempt.Attempt, size int) {
+func (l *taggedLog) addResult(a *write, size int) {
 	l.index++
 	l.recent.add([]*raft.Log{{Index: l.index, Extensions: a.Tag[:]}}, []any{Result{OK: true, Payload: strings.Repeat("x", size)}})
 }
@@ -63,50 +71,50 @@ func TestRecall(t *testing.T) {
 	for _, c := range []struct {
 		name, want string
 		mixed      bool
-		history    func(*taggedLog, *attempt.Attempt)
+		history    func(*taggedLog, *write)
 	}{
-		{"logged", applied, false, func(l *taggedLog, a *attempt.Attempt) { l.apply(a, set); l.apply(l.begin(), set) }},
-		{"lost", absent, false, func(l *taggedLog, _ *attempt.Attempt) { l.apply(l.begin(), set) }},
-		{"lost, from another datacenter", absent, false, func(_ *taggedLog, a *attempt.Attempt) { a.After = 0 }},
-		{"another token", absent, false, func(l *taggedLog, a *attempt.Attempt) { l.apply(a, set); a.Tag = a.ID.Tag("other") }},
-		{"inside a snapshot", unknown, false, func(l *taggedLog, a *attempt.Attempt) { l.apply(a, set); l.restart() }},
-		{"restart from an earlier snapshot", absent, false, func(l *taggedLog, _ *attempt.Attempt) { l.restart() }},
-		{"restart, from another datacenter", unknown, false, func(l *taggedLog, a *attempt.Attempt) { a.After = 0; l.restart() }},
-		{"logged during a pause", applied, false, func(l *taggedLog, a *attempt.Attempt) {
+		{"logged", applied, false, func(l *taggedLog, a *write) { l.apply(a, set); l.apply(l.begin(), set) }},
+		{"lost", absent, false, func(l *taggedLog, _ *write) { l.apply(l.begin(), set) }},
+		{"lost, from another datacenter", absent, false, func(_ *taggedLog, a *write) { *a.After = 0 }},
+		{"another token", absent, false, func(l *taggedLog, a *write) { l.apply(a, set); a.Tag = a.ID.Tag("other") }},
+		{"inside a snapshot", unknown, false, func(l *taggedLog, a *write) { l.apply(a, set); l.restart() }},
+		{"restart from an earlier snapshot", absent, false, func(l *taggedLog, _ *write) { l.restart() }},
+		{"restart, from another datacenter", unknown, false, func(l *taggedLog, a *write) { *a.After = 0; l.restart() }},
+		{"logged during a pause", applied, false, func(l *taggedLog, a *write) {
 			l.apply(a, set)
 			l.apply(l.begin(), set)
 			a.Began = l.begin().Began
 		}},
-		{"logged during a pause, from another datacenter", applied, false, func(l *taggedLog, a *attempt.Attempt) {
+		{"logged during a pause, from another datacenter", applied, false, func(l *taggedLog, a *write) {
 			l.apply(a, set)
 			l.apply(l.begin(), set)
-			a.Began, a.After = l.begin().Began, 0
+			a.Began, *a.After = l.begin().Began, 0
 		}},
-		{"inside a snapshot during a pause", unknown, false, func(l *taggedLog, a *attempt.Attempt) {
+		{"inside a snapshot during a pause", unknown, false, func(l *taggedLog, a *write) {
 			l.apply(a, set)
 			l.restart()
 			a.Began = l.begin().Began
 		}},
-		{"lost, after a failed write was evicted", absent, false, func(l *taggedLog, a *attempt.Attempt) {
+		{"lost, after a failed write was evicted", absent, false, func(l *taggedLog, a *write) {
 			l.apply(l.begin(), &kv.Write{Op: kv.TxnOp{Verb: kv.VerbCAS, Key: "k", Index: 99}})
 			time.Sleep(maxRecentAge)
 			*a = *l.begin()
 			l.apply(l.begin(), set)
 		}},
-		{"oversized", unknown, false, func(l *taggedLog, a *attempt.Attempt) { l.addResult(a, maxRecentResultBytes+1) }},
-		{"evicted for bytes", unknown, false, func(l *taggedLog, a *attempt.Attempt) {
+		{"oversized", unknown, false, func(l *taggedLog, a *write) { l.addResult(a, maxRecentResultBytes+1) }},
+		{"evicted for bytes", unknown, false, func(l *taggedLog, a *write) {
 			l.apply(a, set)
 			for range maxRecentBytes / maxRecentResultBytes {
 				l.addResult(l.begin(), maxRecentResultBytes)
 			}
 		}},
-		{"evicted for age", unknown, false, func(l *taggedLog, a *attempt.Attempt) {
+		{"evicted for age", unknown, false, func(l *taggedLog, a *write) {
 			l.apply(a, set)
 			time.Sleep(maxRecentAge)
 			l.apply(l.begin(), set)
 		}},
-		{"older servers", unknown, true, func(*taggedLog, *attempt.Attempt) {}},
-		{"upgraded meanwhile", unknown, true, func(l *taggedLog, _ *attempt.Attempt) { l.apply(l.begin(), upgrade) }},
+		{"older servers", unknown, true, func(*taggedLog, *write) {}},
+		{"upgraded meanwhile", unknown, true, func(l *taggedLog, _ *write) { l.apply(l.begin(), upgrade) }},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			l := &taggedLog{Machine: NewMachine(), t: t}
@@ -116,7 +124,7 @@ func TestRecall(t *testing.T) {
 			a := l.begin()
 			c.history(l, a)
 			got := absent
-			if result := l.Recall(a); result != nil && result.OK {
+			if result := l.recall(a); result != nil && result.OK {
 				got = applied
 			} else if result != nil && result.Err.Code == mvcc.Timeout {
 				got = unknown

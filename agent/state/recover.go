@@ -10,9 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Recovering is [View.RecoveringAt] for the current time.
-func (v *View) Recovering(logIndex uint64) *View { return v.RecoveringAt(logIndex, time.Now()) }
-
 // RecoveringAt returns the initial state for a new server that recovers a cluster from the snapshot
 // file v. The state is meant to be stored as a Raft snapshot at logIndex. It has a new cluster ID,
 // and [View.Recovered] is true for it. Its indexes continue from v's until the first leader
@@ -32,9 +29,6 @@ func (m *Machine) ForkAt(now time.Time) raft.FSMSnapshot {
 	tx.fork(v.basis(), now)
 	return snapshot{m, tx.commit()}
 }
-
-// RecoverySnapshot is [Machine.ForkAt] for the current time.
-func (m *Machine) RecoverySnapshot() (raft.FSMSnapshot, error) { return m.ForkAt(time.Now()), nil }
 
 // successorID returns the new ID of a recovered cluster. Package gossip depends on its layout:
 //

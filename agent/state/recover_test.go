@@ -24,11 +24,11 @@ func TestRecovering(t *testing.T) {
 	} {
 		const logIndex = 2
 		saved := begunCluster(t, 1).run(commands...).View().Portable()
-		v := saved.Recovering(logIndex)
+		v := saved.RecoveringAt(logIndex, time.Now())
 		if v.Index != max(saved.Index, logIndex) || v.LogIndex(v.Index) != logIndex {
 			t.Errorf("%s: index %d became %d, at log index %d", name, saved.Index, v.Index, v.LogIndex(v.Index))
 		}
-		if !v.Recovered() || v.Protocol() != BaseVersion || v.Cluster() == saved.Recovering(logIndex).Cluster() || v.Predecessor() != fmt.Sprintf("%x", saved.Cluster()) || v.restored != saved.restored {
+		if !v.Recovered() || v.Protocol() != BaseVersion || v.Cluster() == saved.RecoveringAt(logIndex, time.Now()).Cluster() || v.Predecessor() != fmt.Sprintf("%x", saved.Cluster()) || v.restored != saved.restored {
 			t.Errorf("%s: recovered %t, protocol %d, cluster %x, restored at %d", name, v.Recovered(), v.Protocol(), v.Cluster(), v.restored)
 		}
 		if v.Portable().Rehome(ClusterID{}, 0).Hash() != saved.Rehome(ClusterID{}, 0).Hash() {

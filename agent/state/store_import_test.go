@@ -102,7 +102,7 @@ func TestZnodeImportSteps(t *testing.T) {
 	step(nodes+`[`+strings.Repeat(`{"Path":"/a"},`, 1024)+`{"Path":"/a"}]`, "1025 items")
 	step(nodes+`[{"Path":"/a","Stat":{"Pzxid":900,"Cversion":-294967298,"NumChildren":2}},{"Path":"/a/b"}]`, "")
 	step(`"Action":"copy","Delete":["L2E="]`, "before its children")
-	if !s.View().Replacing(s.View(), 99).Znodes.Importing() {
+	if !s.View().replacing(t, s.View()).Znodes.Importing() {
 		t.Error("a restore opened the unfinished import")
 	}
 	step(`"Action":"finish"`, "")

@@ -25,16 +25,3 @@ func hasPersistentZnodes(t *znode.Table) bool {
 	builtIn, _ := znode.NewTable().Status(nil)
 	return status.Nodes-status.Ephemerals > builtIn.Nodes
 }
-
-// Replacing prepares the snapshot v to replace the state current, like [View.Rehome]. It also
-// advances the etcd revision and the ZooKeeper zxid beyond the values that clients have seen, and
-// ends all watches and ZooKeeper sessions. If neither view uses one of those stores, that store
-// gets no rows.
-func (v *View) Replacing(current *View, restored uint64) *View {
-	v = v.Rehome(current.Cluster(), restored)
-	tx := v.begin(newRowEncoder(), v.Index, v.At)
-	tx.keepCA(current)
-	tx.Etcd().Rehome(current.Etcd)
-	tx.Znodes().Rehome(current.Znodes.Zxid())
-	return tx.commit()
-}

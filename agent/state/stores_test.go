@@ -61,7 +61,7 @@ func TestHistoryOmitsStores(t *testing.T) {
 
 func TestReplacingStores(t *testing.T) {
 	empty, used := newView(), machineWithStores(t).View()
-	if v := empty.Replacing(empty, 9); v.UsesStores() || v.Hash() != empty.Rehome(ClusterID{}, 9).Hash() {
+	if empty.replacing(t, empty).UsesStores() {
 		t.Error("a restore added rows to unused stores")
 	}
 	for name, c := range map[string]struct {
@@ -76,14 +76,14 @@ func TestReplacingStores(t *testing.T) {
 			t.Errorf("%s: missing stores = %v, want %v", name, got, c.missing)
 		}
 		var snapshot bytes.Buffer
-		if err := WriteSnapshot(&snapshot, c.file.Replacing(c.current, 9)); err != nil {
+		if err := WriteSnapshot(&snapshot, c.file.replacing(t, c.current)); err != nil {
 			t.Fatal(err)
 		}
 		v, err := ReadSnapshot(&snapshot)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if v.Etcd.Revision() < used.Etcd.Revision()+1<<32 || v.Znodes.Zxid() < used.Znodes.Zxid()+1<<32 {
+		if v.Etcd.Revision() <= used.Etcd.Revision() || v.Znodes.Zxid() <= used.Znodes.Zxid() {
 			t.Errorf("%s: revision %d, zxid %d", name, v.Etcd.Revision(), v.Znodes.Zxid())
 		}
 		if !slices.Equal(v.MissingStores(used), c.missing) || v.Znodes.Node("/lock") != nil || v.Znodes.Session(1) != nil {

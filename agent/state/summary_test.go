@@ -15,7 +15,7 @@ func TestSummaryAgreesWithDistribute(t *testing.T) {
 		for step := range 100 {
 			l.do(randomDrainCommand(r))
 			v, onNode := l.View(), map[string]int{}
-			summary, _ := v.Health.Summary(v.Catalog, unfiltered, unfiltered, nil)
+			summary := v.Health.Summarize(v.Catalog, v.Health.Tally(v.Catalog, nil), unfiltered, unfiltered)
 			for _, s := range summary.Services {
 				entries, _ := v.Health.Service(v.Catalog, &health.ServiceQuery{Service: s.Name}, nil)
 				canaries := 0

@@ -24,8 +24,8 @@ const Tag = "muster_version"
 // all valid ones.
 func Compare(a, b string) int { return semver.Compare("v"+a, "v"+b) }
 
-// ConsumersTag is the gossip tag with which an agent announces that it records which clients
-// consume each service.
+// ConsumersTag is the gossip tag that tells agents of release 0.16 that this agent records which
+// clients consume each service.
 const ConsumersTag = "ft_cons"
 
 // Consul is the version of Consul whose API this agent implements. The API reports it wherever

@@ -52,8 +52,7 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 		outcomes[0].result, outcomes[0].err = s.apply(writes[0].ctx, &etcd.Write{Op: writes[0].op})
 		return outcomes, nil
 	}
-	batcher, ok := s.Store.(Batcher)
-	if _, led := s.Cluster.Leader(); !ok || !led || !batcher.MayBatch() {
+	if _, led := s.Cluster.Leader(); !led || s.Store.Limited() {
 		// Return zero outcomes, so that each caller sends its write on its own. A write that must
 		// wait for a leader then stops waiting when its own call is canceled.
 		return outcomes, nil
@@ -69,10 +68,10 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 	if len(sent) == 0 {
 		return outcomes, nil
 	}
-	written, err := batcher.ApplyBatch(ctx, mvcc.WriteOptions{Token: token, Origin: s.origin(writes[0].ctx)}, batch)
+	written, err := s.Store.ApplyBatch(ctx, mvcc.WriteOptions{Token: token, Origin: s.origin(writes[0].ctx)}, batch)
 	switch mvcc.CodeOf(err) {
 	case 0:
-	case mvcc.Denied, mvcc.DiskFull, mvcc.NotUpgraded:
+	case mvcc.Denied, mvcc.DiskFull:
 		// The leader's refusal of the batch may apply to only some of its writes, so let each
 		// caller retry its write on its own.
 		return outcomes, nil

@@ -74,12 +74,12 @@ type Store interface {
 	Resolve(token string) (*acl.Asker, error)
 	// Snapshot writes a snapshot file of the whole state.
 	Snapshot(ctx context.Context, token string, w io.Writer) error
-}
-
-// Batcher is implemented by a [Store] that can execute the writes of several clients in one log entry.
-type Batcher interface {
-	// MayBatch reports whether ApplyBatch can be used at the moment.
-	MayBatch() bool
+	// Detach returns the context for a write whose result is needed even after the client's call has
+	// been canceled. If ctx is canceled before the write is sent, the write is dropped.
+	Detach(ctx context.Context) context.Context
+	// Limited reports whether a rate limit applies. Writes must not be batched then, because the
+	// limit counts log entries.
+	Limited() bool
 	// ApplyBatch is like [Store.Apply], but executes a batch of writes.
 	ApplyBatch(ctx context.Context, o mvcc.WriteOptions, c *etcd.Batch) (*etcd.Batched, error)
 }

@@ -229,24 +229,13 @@ func (s *server) abandon(ctx context.Context, own *etcd.Version) {
 	}
 }
 
-// Detacher is implemented by a [Store] that can keep waiting for a write's result after the
-// client's call has been canceled.
-type Detacher interface {
-	// Detach returns the context to use for such a write. If ctx is canceled before the write is
-	// sent, the write is dropped. If ctx is canceled later, the store still waits for the result.
-	Detach(ctx context.Context) context.Context
-}
-
 // writeWithRetry executes an idempotent write, and retries it while its outcome is unknown. It
 // gives up when ctx is done, or when the call requires a leader and the cluster has had none for
 // too long.
 func (s *server) writeWithRetry(ctx context.Context, op etcd.Op, request *pb.PutRequest) (*etcd.Result, error) {
-	writing := ctx
-	if store, ok := s.Store.(Detacher); ok {
-		// Wait for the result even if the call is canceled. If the write has created a key, the
-		// caller must know, so that it can delete the key.
-		writing = store.Detach(ctx)
-	}
+	// Wait for the result even if the call is canceled. If the write has created a key, the caller
+	// must know, so that it can delete the key.
+	writing := s.Store.Detach(ctx)
 	for unknown, checkLeader := false, s.leaderCheck(ctx); ; {
 		pause := time.After(pollInterval)
 		result, err := s.writeOp(writing, op, request)

@@ -22,16 +22,13 @@ type proposal struct {
 	done     chan struct{}
 }
 
-// Limiter is implemented by a [Store] that can have a rate limit.
-type Limiter interface{ Limited() bool }
-
 // batchKey returns a key that is equal for the proposals that may share a Raft log entry. An entry
 // has one token and one deadline, so the key includes the token and the session timeout. A rate
 // limit charges an entry to one host, so under a rate limit the key also includes the client's
 // host.
 func (c *conn) batchKey(token string) string {
 	host := ""
-	if store, ok := c.server.config.Store.(Limiter); ok && store.Limited() {
+	if c.server.config.Store.Limited() {
 		host = hostOf(c.socket.RemoteAddr())
 	}
 	return strconv.FormatInt(c.timeout.Milliseconds(), 10) + " " + host + " " + token

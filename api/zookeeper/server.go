@@ -36,6 +36,8 @@ type Store interface {
 	Trusted() error
 	// Mode returns "leader", "follower" or "standalone", or "" while the server cannot serve.
 	Mode() string
+	// Limited reports whether a rate limit applies to writes.
+	Limited() bool
 }
 
 // Config configures a [Server].

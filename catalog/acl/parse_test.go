@@ -142,9 +142,6 @@ func TestWarnings(t *testing.T) {
 		if got := acl.Warnings(text); !slices.Equal(got, want) {
 			t.Errorf("%q: got %q", ending, got)
 		}
-		if got := acl.Unknown(text); !slices.Equal(got, []string{`"keys" (line 2:1)`}) {
-			t.Errorf("%q: unknown keys %q", ending, got)
-		}
 	}
 	if got := acl.Warnings(strings.Repeat("a = [1, 2] ", 25)); len(got) != 11 || !strings.HasPrefix(got[10], "15 more") {
 		t.Errorf("got %q", got)

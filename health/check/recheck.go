@@ -38,8 +38,8 @@ type Findings struct {
 	Warnings []string `json:",omitempty"`
 }
 
-// SeparateWarnings converts the findings to the form that clients of release 0.8 expect. It changes
-// each [Warned] finding to [Passed], and lists the IDs of those checks in Warnings.
+// SeparateWarnings converts the findings to the form that the HTTP API returns. It changes each
+// [Warned] finding to [Passed], and lists the IDs of those checks in Warnings.
 func (f *Findings) SeparateWarnings() {
 	for id, found := range f.Checks {
 		if found == Warned {

@@ -19,8 +19,7 @@ type Removal struct {
 	// a crash loop. If Lost is false, the instance was stopped deliberately or deregistered while
 	// healthy, like a batch job that has finished.
 	Lost bool `codec:"Lost"`
-	// Failed is set if the instance was failing, or in a crash loop, when it was removed. Servers
-	// before 0.9 omit this field.
+	// Failed is set if the instance was failing, or in a crash loop, when it was removed.
 	Failed bool `codec:"Failed,omitempty" json:",omitempty"`
 	// NodeGone is set if the instance was removed together with its node, and the node has not
 	// registered again since.

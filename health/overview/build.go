@@ -41,9 +41,9 @@ func (src *Source) entries(service string) []health.Entry {
 }
 
 // traffic returns the number of available instances of a service, and whether the service is down,
-// which means that no instance gets traffic. If src is nil, it uses only the counts in s.
+// which means that no instance gets traffic.
 func (src *Source) traffic(s *health.ServiceSummary) (available int, down bool) {
-	if available = s.Available(); src == nil || s.Counts.Warning+s.Counts.Critical+s.Drained == 0 {
+	if available = s.Available(); s.Counts.Warning+s.Counts.Critical+s.Drained == 0 {
 		return available, available == 0 && !s.FailOpen
 	}
 	entries := src.entries(s.Name)
@@ -87,20 +87,8 @@ func Build(q *Query, src Source) *Report {
 	return r
 }
 
-// FromSummary builds a reduced report from a health summary. It is the fallback for older servers
-// that do not support [Query]. The report has no agents, causes or changes.
-func FromSummary(q *Query, summary *health.Summary) *Report {
-	r, services := count(summary, nil)
-	for _, s := range services {
-		r.Totals.Failing, r.Totals.Warned = r.Totals.Failing+s.Critical, r.Totals.Warned+s.Warning
-	}
-	r.listServices(q, services)
-	return r
-}
-
 // count returns a new report with the totals of a summary, and a list of all services. The services
-// that need attention come first in the list. If src is nil, count takes the numbers of available
-// instances from the summary instead of reading the instances.
+// that need attention come first in the list.
 func count(summary *health.Summary, src *Source) (*Report, []*Service) {
 	r := &Report{
 		Servers: Agents{Failed: []string{}}, Clients: Agents{Failed: []string{}},

@@ -9,7 +9,7 @@ package overview
 type Query struct {
 	// All includes healthy services, and raises the limits of the lists.
 	All bool `codec:"All"`
-	// OnlyPassing makes instances with warnings unavailable. Servers before 0.9 ignore it.
+	// OnlyPassing makes instances with warnings unavailable.
 	OnlyPassing bool `codec:"OnlyPassing,omitempty"`
 }
 
@@ -29,7 +29,7 @@ type Report struct {
 	// HistoryBegins is the time from which all changes are known, or zero.
 	HistoryBegins int64 `codec:"HistoryBegins"`
 	// Removed lists the services that have recently lost their last instance, in the order of
-	// [Removals.List]. Servers before 0.8 omit this field and the following ones.
+	// [Removals.List].
 	Removed      []Removal     `codec:"Removed,omitempty"`
 	AbsentDrains []AbsentDrain `codec:"AbsentDrains,omitempty"`
 	// Starts lists the instances that are waiting for their first check result. The other fields
@@ -66,8 +66,7 @@ type Totals struct {
 	// cause has the severity [Critical].
 	Available int `codec:"Available"`
 	Failing   int `codec:"Failing"`
-	// Warned is the number of instances whose cause has the severity [Warning]. Servers before 0.9
-	// omit this field.
+	// Warned is the number of instances whose cause has the severity [Warning].
 	Warned int `codec:"Warned,omitempty"`
 	// Attention is the number of services with an instance that is unavailable or has a warning.
 	// Down is the number of services of which no instance gets traffic.

@@ -38,7 +38,7 @@ func after(edits ...edit) *world {
 // "secret".
 func (w *world) source() Source {
 	sees := func(name string) bool { return name != "secret" }
-	summary, _ := w.Health.Summary(w.Catalog, sees, sees, nil)
+	summary := w.Health.Summarize(w.Catalog, w.Health.Tally(w.Catalog, nil), sees, sees)
 	return Source{
 		Catalog: w.Catalog, Health: w.Health, SeesNode: sees, SeesService: sees, Summary: summary,
 		At: w.At, Removals: w.removals.List(w.Catalog, w.At), StartOf: func(c *health.Check) int64 { return int64(c.CreateIndex) * 1000 },
@@ -121,7 +121,7 @@ func TestCausesAndTotals(t *testing.T) {
 		for _, cause := range r.Causes {
 			causes = append(causes, fmt.Sprint(cause.Severity, ": ", cause.Text))
 		}
-		if down := Down(src, c.second*1000); strings.Join(causes, "; ") != c.causes || r.Totals.Failing != c.failing || r.Totals.Down != c.down || down != c.down {
+		if down := len(DownServices(src, c.second*1000)); strings.Join(causes, "; ") != c.causes || r.Totals.Failing != c.failing || r.Totals.Down != c.down || down != c.down {
 			t.Errorf("%s: got %q, %+v and %d down", name, causes, r.Totals, down)
 		}
 	}
@@ -209,7 +209,7 @@ func TestJobsDoNotDisplaceALostService(t *testing.T) {
 func TestInstanceOfUnknownAgeIsNotStarting(t *testing.T) {
 	src := after(register("web", "a", fresh)).source()
 	for _, src.StartOf = range []func(*health.Check) int64{nil, func(*health.Check) int64 { return 0 }} {
-		if Down(src, src.At) != 1 {
+		if len(DownServices(src, src.At)) != 1 {
 			t.Error("it counts as starting")
 		}
 	}

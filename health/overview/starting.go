@@ -81,9 +81,6 @@ func (r *Report) At(now int64) *Report {
 	return &out
 }
 
-// Down returns the number of [DownServices].
-func Down(src Source, now int64) int { return len(DownServices(src, now)) }
-
 // DownServices returns the names of the services that [Totals.Down] counts at the time now. It is
 // cheaper than building a report. It does not use src.History, and applies no ACLs.
 func DownServices(src Source, now int64) (names []string) {

@@ -22,7 +22,7 @@ func TestAvailabilityFollowsTheDistribution(t *testing.T) {
 	} {
 		src := after(register("web", "a", c.checks[0]), register("web", "b", c.checks[1])).source()
 		got := Build(&Query{OnlyPassing: c.onlyPassing}, src).Totals
-		if src.OnlyPassing = c.onlyPassing; got.Available != c.available || got.Down != c.down || Down(src, src.At) != c.down {
+		if src.OnlyPassing = c.onlyPassing; got.Available != c.available || got.Down != c.down || len(DownServices(src, src.At)) != c.down {
 			t.Errorf("%s: got %+v", name, got)
 		}
 	}

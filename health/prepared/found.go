@@ -41,11 +41,7 @@ type Found struct {
 // Caller returns the value to pass to [health.Distribute] together with f.Entries. It treats the
 // checks that the query ignores as passing.
 func (f *Found) Caller() health.Caller {
-	return health.Caller{Ignores: func(c *health.Check) bool {
-		// Servers before 0.5 do not send f.Ignored. But if the query has returned an instance with
-		// a critical check, it must have ignored that check.
-		return c.Status == health.Critical || slices.Contains(f.Ignored, c.ID)
-	}}
+	return health.Caller{Ignores: func(c *health.Check) bool { return slices.Contains(f.Ignored, c.ID) }}
 }
 
 // Execute executes a prepared query against the given tables. It returns the result, and the index
@@ -218,15 +214,4 @@ func (f *Found) Ordered(shuffle func(n int, swap func(i, j int))) []*health.Entr
 		out[i] = &f.Entries[at]
 	}
 	return out
-}
-
-// Candidate returns one entry of a [Found] with its weight, computed from that entry alone. To also
-// take account of ignored warnings and of the other instances, pass [Found.Caller] to
-// [health.Distribute] instead.
-func Candidate(e *health.Entry) health.Candidate {
-	c := health.Candidate{Entry: e}
-	if first := health.Distribute([]health.Entry{*e}, new(Found).Caller()).First(); first != nil {
-		c.Weight = first[0].Weight
-	}
-	return c
 }

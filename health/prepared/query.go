@@ -112,7 +112,6 @@ type Execute struct {
 	Address string `codec:"Address"`
 	// Connect restricts the result to instances of a service mesh.
 	Connect bool `codec:"Connect"`
-	// Failover allows a result from another datacenter. Agents of earlier releases do not set it,
-	// because they would report that result as local.
+	// Failover allows a result from another datacenter.
 	Failover bool `codec:"Failover,omitempty"`
 }

@@ -36,30 +36,6 @@ func (t *Table) Watch(s Span, w *mvcc.Watch) {
 	}
 }
 
-// SkipIdle returns a revision r, at least from, such that no key in s changed from revision from up
-// to, but excluding, r. A watcher of a few keys can jump to r instead of reading the changes to all
-// other keys.
-//
-// Deprecated: Use [Table.Revisions].
-func (t *Table) SkipIdle(s Span, from int64) int64 {
-	next, steps := t.Revision()+1, 0
-	if next-from <= maxSkipSteps {
-		return from
-	}
-	for v := range t.scan(s) {
-		for ; v != nil; v = t.predecessor(v) {
-			if steps++; steps > maxSkipSteps {
-				return from
-			}
-			if v.ModRevision < from {
-				break
-			}
-			next = min(next, v.ModRevision)
-		}
-	}
-	return next
-}
-
 // Revisions returns, in order, the revisions since from (inclusive) that changed a key in s. It
 // finds them through the index by key. It returns false if that search would cost about as much as
 // reading [Table.Changes], or would exceed maxSearchSteps.

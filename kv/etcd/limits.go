@@ -46,8 +46,6 @@ const (
 	// maxPageBytes limits the total length of the keys in a page, so a page of long keys has fewer
 	// than MaxPage items.
 	maxPageBytes = 4 << 20
-	// maxSkipSteps is the number of versions that [Table.SkipIdle] inspects.
-	maxSkipSteps = 16
 	// minSearchSteps and maxSearchSteps bound the versions that [Table.Revisions] inspects.
 	minSearchSteps = 256
 	maxSearchSteps = 16 << 10

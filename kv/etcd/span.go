@@ -30,14 +30,6 @@ func (s Span) Contains(key string) bool {
 	return key >= s.Key && (s.End == Unbounded || key < s.End)
 }
 
-// Cover returns a span that contains both s and other.
-func (s Span) Cover(other Span) Span {
-	if s == other {
-		return s
-	}
-	return PrefixSpan(commonPrefix(s.Prefix(), other.Prefix()))
-}
-
 // Prefix returns a prefix that all keys in s have in common. It may be empty.
 func (s Span) Prefix() string {
 	switch s.End {

@@ -119,15 +119,9 @@ func TestHistoryMatchesModel(t *testing.T) {
 				t.Fatalf("%d versions remain below the floor for %d keys", old, len(model[floor]))
 			}
 		}
-		past, watched := floor+r.Int64N(revision-floor+1), span()
+		past := floor + r.Int64N(revision-floor+1)
 		equal(t, "past contents", s.contents(past), model[past])
 		equal(t, "key count", s.usage.keys, len(next))
-		skip, cover := s.SkipIdle(watched, past), watched.Cover(span())
-		for v := range s.Changes(past) {
-			if watched.Contains(v.Key) && (v.ModRevision < skip || !cover.Contains(v.Key)) {
-				t.Fatalf("a watch of %q misses %+v: skip %d, cover %q", watched, v, skip, cover)
-			}
-		}
 	}
 }
 
@@ -228,16 +222,14 @@ func TestExpiry(t *testing.T) {
 	equal(t, "contents", s.contents(0), map[string]string{"b": "detached"})
 }
 
-func TestRehome(t *testing.T) {
+func TestContinueAt(t *testing.T) {
 	s := newStore()
-	s.change(func(x *Txn) { x.Rehome(NewTable()) })
-	equal(t, "in use", s.InUse(), false)
 	must(s.write(put("a", "saved")))
 	saved := *s
 	must(s.write(put("a", "lost")))
-	saved.change(func(x *Txn) { x.Rehome(s.Table) })
+	saved.change(func(x *Txn) { x.ContinueAt(1000) })
 	saved.trim()
-	equal(t, "revision", saved.Revision(), 3+restoreGap)
+	equal(t, "revision", saved.Revision(), 1000)
 	equal(t, "contents", saved.contents(saved.Revision()), map[string]string{"a": "saved"})
 	equal[error](t, "old revision", saved.checkRevision(3), ErrCompacted)
 }

@@ -186,18 +186,6 @@ func (x *Txn) SetAlarm(c *SetAlarm) (*Result, error) {
 	return &Result{Revision: x.next.Revision, Count: 1}, nil
 }
 
-// restoreGap is how far the revision jumps when a snapshot is restored.
-const restoreGap = 1 << 32
-
-// Rehome prepares a store that was restored from a snapshot to replace the store current. It raises
-// the revision well above the revisions of both stores, and at least to this transaction's Raft
-// index. It does nothing if neither store has ever been written to.
-func (x *Txn) Rehome(current *Table) {
-	if x.base.InUse() || current.InUse() {
-		x.ContinueAt(max(max(x.next.Revision, current.Revision())+restoreGap, int64(x.index)))
-	}
-}
-
 // ContinueAt moves the store to a higher revision and compacts up to it, which cancels all
 // watches. Leases get a new creation index, which restarts their TTL.
 func (x *Txn) ContinueAt(revision int64) {

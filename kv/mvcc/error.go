@@ -92,3 +92,7 @@ func CodeOf(err error) Code {
 	}
 	return Internal
 }
+
+// ErrExpired is the error for a write that reached the leader after its expiry. The write had no
+// effect.
+var ErrExpired = &Error{Code: Expired, Text: "the write expired before the leader could accept it: nothing was changed"}

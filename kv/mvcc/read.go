@@ -3,6 +3,8 @@ package mvcc
 import (
 	"strings"
 	"time"
+
+	"github.com/muster-sd/muster/internal/attempt"
 )
 
 // Mode is the consistency mode of a read.
@@ -75,6 +77,9 @@ type WriteOptions struct {
 	Datacenter string
 	// Origin identifies the source of the write, and is stored in the Raft log entry.
 	Origin Origin
+	// Attempt holds the write's ID and expiry on its way to the leader. Front ends leave it empty,
+	// because the store that they call assigns it.
+	Attempt attempt.Attempt
 }
 
 // IsRemote reports whether a request names a datacenter other than the agent's own.
@@ -112,7 +117,7 @@ type Meta struct {
 	// [Generation]. Generation and KnownLeader are also set when the read is denied.
 	Generation Generation
 	// Lineage says which earlier state the server's state descends from, and is sent along with
-	// Generation. It is zero if the server's release is older than 0.7.
+	// Generation.
 	Lineage Lineage
 	// Cached is set if no current result is available, and the result instead comes from the
 	// agent's discovery cache or from the disk of a starting server. LastContact is then the age of
@@ -133,7 +138,7 @@ type Meta struct {
 // It changes when a new cluster replaces the servers, and when they recover from a loss of quorum.
 // Restoring a snapshot does not change it, because an operator has asked for that.
 type Generation struct {
-	// Known is false if the server's release is older than 0.6, and so reports no generation.
+	// Known is false if the response has no generation.
 	Known bool
 	// Cluster is the first eight bytes of the cluster ID. Recovery is the index of the last
 	// recovery from a loss of quorum, or zero if there was none.

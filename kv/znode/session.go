@@ -152,19 +152,6 @@ func (x *Txn) Expire(c *Expire) {
 	x.flush()
 }
 
-// restoreGap is added to the zxid by a restore. It exceeds what a cluster can write while the
-// restore is in progress.
-const restoreGap = 1 << 32
-
-// Rehome prepares a table that was restored from a snapshot file to replace the running table,
-// whose zxid is current. It raises the zxid well above the zxids of both tables, and at least to
-// this transaction's Raft index. It does nothing if neither table is in use.
-func (x *Txn) Rehome(current int64) {
-	if last := max(current, x.counter.Zxid); last != 0 {
-		x.ContinueAt(max(last+restoreGap, int64(x.index)))
-	}
-}
-
 // ContinueAt moves the table to a higher zxid after a restore or recovery. It ends all sessions,
 // because their locks may have passed to other clients in changes that are now lost.
 func (x *Txn) ContinueAt(zxid int64) {

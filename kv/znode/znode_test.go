@@ -151,16 +151,12 @@ func TestReapSkipsChangedNodes(t *testing.T) {
 	equal(t, "nodes", left, []string{"later", "parent", "refilled", "unused", "updated", "zookeeper"})
 }
 
-func TestRehome(t *testing.T) {
-	unused := &tree{Table: NewTable()}
-	unused.apply(func(x *Txn) { x.Rehome(0) })
-	equal(t, "rows of an unused table", rows(unused.Table), nil)
-
+func TestContinueAt(t *testing.T) {
 	z := newTree()
 	z.do(create("/a"), Op{Verb: Create, Path: "/a/e", Ephemeral: true})
-	z.apply(func(x *Txn) { x.Rehome(1000) })
+	z.apply(func(x *Txn) { x.ContinueAt(1000) })
 	status, _ := z.Status(nil)
-	equal(t, "status", *status, Status{Zxid: 1001 + restoreGap, Nodes: 5, Bytes: z.Node("/").size() + z.Node("/a").size()})
+	equal(t, "status", *status, Status{Zxid: 1001, Nodes: 5, Bytes: z.Node("/").size() + z.Node("/a").size()})
 }
 
 func TestBatchingAndReloadingChangeNoResult(t *testing.T) {

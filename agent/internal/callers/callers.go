@@ -1,7 +1,5 @@
 // Package callers determines who has sent a query or command, so that a rate limit can be shared
 // fairly among callers. See agent/fair/DESIGN.md.
-//
-// The package uses only data that agents of earlier releases already send.
 package callers
 
 import (

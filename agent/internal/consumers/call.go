@@ -5,13 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/pseudonym"
-	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -87,7 +85,7 @@ func (s *Surveyor) call(ctx context.Context, o mvcc.ReadOptions, q *consumer.Req
 	defer watchdog.Stop()
 	body, _ := json.Marshal(q) // these types always encode
 	var encoded []byte
-	err := s.router().Stream(ctx, o, method.Consumers, body, func(reply rpc.Reply) error {
+	err := s.Router.Stream(ctx, o, method.Consumers, body, func(reply rpc.Reply) error {
 		watchdog.Reset(heartbeatTimeout)
 		encoded = append(encoded, reply.Body...)
 		return nil
@@ -103,24 +101,6 @@ func (s *Surveyor) call(ctx context.Context, o mvcc.ReadOptions, q *consumer.Req
 		return nil, fmt.Errorf("cannot decode the consumers: %w", err)
 	}
 	return result, nil
-}
-
-// router returns a router that reaches a server whose release can collect consumers. During an
-// upgrade, the server that a client agent normally uses may be too old for that.
-func (s *Surveyor) router() route.Router {
-	r := s.Router
-	servers := r.Servers.Servers.List()
-	isUpgraded := func(id string) bool {
-		m, _ := s.Members.Server(id)
-		return recordsConsumers(&m)
-	}
-	if i := slices.IndexFunc(servers, isUpgraded); r.Handler == nil && i > 0 {
-		r.Handler = func(ctx context.Context, q *rpc.QueryRequest, body []byte, each func(rpc.Reply) error) error {
-			q.From, q.Query = s.Members.ID, method.Consumers.Request(body)
-			return r.Servers.Calls.Query(ctx, servers[i], q, each)
-		}
-	}
-	return r
 }
 
 // Answer handles the RPC [method.Consumers] on a server. It authorizes the caller, and then lists

@@ -159,13 +159,9 @@ func (s *Surveyor) respond(ctx context.Context, payload []byte) {
 		return
 	}
 	// Send the report through the server that this agent already uses, which saves a new
-	// connection. If that server rejects the report, as earlier releases do, call the server that
-	// asked for the report directly.
-	servers, request := s.Router.Servers, method.ConsumerReport.Request(body)
-	_, err := servers.Ask(ctx, rpc.QueryRequest{From: s.Members.ID, Options: mvcc.ReadOptions{Mode: mvcc.Stale}, Short: true, Query: request})
-	if mvcc.CodeOf(err) == mvcc.Invalid {
-		_, _ = servers.Call(ctx, q.Server, request)
-	}
+	// connection.
+	request := method.ConsumerReport.Request(body)
+	_, _ = s.Router.Servers.Ask(ctx, rpc.QueryRequest{From: s.Members.ID, Options: mvcc.ReadOptions{Mode: mvcc.Stale}, Short: true, Query: request})
 }
 
 func (s *Surveyor) report(q *question) *report {

@@ -46,13 +46,10 @@ func (s *Surveyor) Recheck(ctx context.Context, o mvcc.ReadOptions, t health.Dra
 	}
 	body, _ := json.Marshal(recheckRequest{t, maxAge}) // these types always encode
 	body, err := router.Call(ctx, o, method.Recheck, body)
-	found := &check.Findings{Agent: check.AgentUnsupported, Checks: map[string]check.Finding{}}
-	switch {
-	case err != nil && mvcc.CodeOf(err) == mvcc.Invalid: // the server runs an earlier release
-		return found, nil
-	case err != nil:
+	if err != nil {
 		return nil, err
 	}
+	found := new(check.Findings)
 	if err := json.Unmarshal(body, found); err != nil {
 		return nil, fmt.Errorf("cannot decode the check results: %w", err)
 	}
@@ -87,8 +84,6 @@ func (s *Surveyor) AnswerRecheck(ctx context.Context, r *rpc.QueryRequest, body 
 	if coversNode && !caller.DecideBelow(acl.Service, "", acl.Read).Allowed {
 		hideUnsynced(found.Checks, func(id string) bool { return view.Health.Check(q.Target.Node, id) != nil })
 	}
-	// Convert results with warnings to the form that release 0.8 expects. That must happen here on
-	// the server, because a client agent of release 0.8 passes the results on unchanged.
 	found.SeparateWarnings()
 	body, _ = json.Marshal(found) // these types always encode
 	return send(rpc.Reply{Body: body})
@@ -164,14 +159,13 @@ func (s *Surveyor) collectFindings(ctx context.Context, v *state.View, q *rechec
 		return check.AgentNone
 	case len(members) == 0:
 		return check.AgentSilent
-	case len(encoded) > maxRecheckBytes || slices.ContainsFunc(members, func(m gossip.Member) bool { return !recordsConsumers(&m) }):
+	case len(encoded) > maxRecheckBytes:
 		return check.AgentUnsupported
 	}
 	ctx, cancel := context.WithTimeout(ctx, recheckTimeout)
 	defer cancel()
 	outcome := check.AgentSilent
-	// Agents of release 0.7 ignore a request without a service, so send a dummy name. They then
-	// respond with a report without check results, which identifies their release.
+	// Agents ignore a request without a service, so send a dummy name.
 	s.ask(ctx, question{Service: []byte{0}, Recheck: part}, members, func(r *report) { outcome = mergeFindings(into, outcome, r) })
 	return outcome
 }

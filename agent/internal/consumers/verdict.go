@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
-	"github.com/muster-sd/muster/agent/version"
 	"github.com/muster-sd/muster/catalog/consumer"
 )
 
@@ -94,8 +93,6 @@ func (v *verdict) addAbsent(node, format string, args ...any) {
 	}
 }
 
-func recordsConsumers(m *gossip.Member) bool { return m.Tags[version.ConsumersTag] != "" }
-
 // judge computes the verdict. It decides which members may have consumers of the service, and what
 // is still unknown about those consumers.
 func (e *evidence) judge() (v verdict) {
@@ -144,7 +141,7 @@ func (e *evidence) askServersFirst(members []gossip.Member, v *verdict) bool {
 		return false
 	}
 	for _, m := range members {
-		if m.IsServer() && m.Status == gossip.Alive && recordsConsumers(&m) {
+		if m.IsServer() && m.Status == gossip.Alive {
 			v.ask, v.unasked = append(v.ask, m), true
 		}
 	}
@@ -215,11 +212,6 @@ func (e *evidence) judgeMember(m *gossip.Member, u usage, v *verdict) {
 	switch {
 	case m.Status != gossip.Alive:
 		e.judgeAbsent(m, u, v)
-	case !recordsConsumers(m):
-		if m.IsServer() || u.recent || u.unsure {
-			v.addUnknown(m.Name, "the agent runs a release that does not record consumers")
-			v.needsNotes = true
-		}
 	case a == nil:
 		v.ask, v.unasked = append(v.ask, *m), true
 		v.addUnknown(m.Name, "there was no time to ask the agent")

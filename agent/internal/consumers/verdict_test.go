@@ -11,7 +11,6 @@ import (
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/rpc"
-	"github.com/muster-sd/muster/agent/version"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
@@ -25,7 +24,7 @@ type scene struct{ evidence }
 func newScene() *scene {
 	s := &scene{evidence{waits: true, target: needs(10), began: time.Unix(1e9, 0), now: time.Unix(1e9, 0), agents: map[string]*memberState{}}}
 	for _, name := range []string{"s1", "s2", "lb", "app"} {
-		m := gossip.Member{Name: name, ID: name, Status: gossip.Alive, Tags: map[string]string{"role": gossip.RoleClient, version.ConsumersTag: "1"}}
+		m := gossip.Member{Name: name, ID: name, Status: gossip.Alive, Tags: map[string]string{"role": gossip.RoleClient}}
 		if name != "app" {
 			s.agents[name] = &memberState{listing: &listing{Reach: testIdle, Consumers: []consumer.Consumer{{State: consumer.Current}, {State: consumer.Idle}}}}
 		}
@@ -46,11 +45,6 @@ func (s *scene) read(name string, age time.Duration) { s.agents["s1"].notes.Read
 
 func (s *scene) end(name string, status gossip.Status, age time.Duration) {
 	s.member(name).Status, s.member(name).Since = status, s.now.Add(-age)
-	delete(s.agents, name)
-}
-
-func (s *scene) downgrade(name string) {
-	delete(s.member(name).Tags, version.ConsumersTag)
 	delete(s.agents, name)
 }
 
@@ -78,7 +72,7 @@ func TestJudge(t *testing.T) {
 	}{
 		{name: "all are current", change: func(*scene) {}},
 		{name: "the servers come first", change: func(s *scene) { clear(s.agents) }, ask: "s1 s2"},
-		{name: "no question to an old or failed server", change: func(s *scene) { s.downgrade("s2"); s.end("app", gossip.Failed, 0); clear(s.agents) }, ask: "s1"},
+		{name: "no question to a failed member", change: func(s *scene) { s.end("app", gossip.Failed, 0); clear(s.agents) }, ask: "s1 s2"},
 		{name: "a reader is not asked yet", change: func(s *scene) { s.read("app", time.Hour) }, ask: "app", unknown: []string{"app: no time"}},
 		{name: "behind", change: func(s *scene) { s.agents["lb"].listing.Consumers[0].State = consumer.Behind }, ask: "lb"},
 		{name: "behind without a note", change: func(s *scene) {
@@ -122,14 +116,6 @@ func TestJudge(t *testing.T) {
 		{name: "renamed", change: func(s *scene) {
 			s.members = append(s.members, gossip.Member{Name: "former", ID: "lb", Status: gossip.Left, Since: s.now})
 		}},
-		{name: "an old reader", change: func(s *scene) { s.downgrade("lb") }, unknown: []string{"lb: release"}, notes: true},
-		{name: "an old reader at two servers", change: func(s *scene) {
-			s.downgrade("lb")
-			s.agents["s2"].notes.Readers["lb"] = time.Hour
-		}, unknown: []string{"lb: release"}, notes: true},
-		{name: "an old former reader", change: func(s *scene) { s.read("lb", testIdle); s.downgrade("lb") }},
-		{name: "an old agent that does not read", change: func(s *scene) { s.downgrade("app") }},
-		{name: "an old server", change: func(s *scene) { s.downgrade("s2"); s.downgrade("app") }, unknown: []string{"s2: release", "app: release"}, notes: true},
 		{name: "a silent server", change: func(s *scene) { s.agents["s2"] = &memberState{silent: true} }, ask: "s2 app", unknown: []string{"s2: respond", "app: no time"}},
 		{name: "a server has just failed", change: func(s *scene) { s.end("s2", gossip.Failed, recently) }, ask: "app", unknown: []string{"s2: failed", "app: no time"}, notes: true},
 		{name: "a server failed long ago", change: func(s *scene) { s.end("s2", gossip.Failed, testIdle) }},
@@ -137,7 +123,6 @@ func TestJudge(t *testing.T) {
 			notes := s.agents["s1"]
 			s.end("s1", gossip.Failed, testIdle)
 			s.agents["s1"], notes.notes.Reach = notes, 0
-			s.downgrade("lb")
 		}, absent: true},
 		{name: "a server with young notes has just failed", change: func(s *scene) {
 			report := s.agents["s2"]
@@ -155,9 +140,8 @@ func TestJudge(t *testing.T) {
 			s.list()
 			s.end("s2", gossip.Failed, time.Hour)
 			s.end("lb", gossip.Left, time.Hour)
-			s.downgrade("app")
 			s.read(otherDatacenters, time.Hour)
-		}, unknown: []string{"s2: failed", "lb: has left", "app: release", ": datacenter"}, notes: true},
+		}, unknown: []string{"s2: failed", "lb: has left", ": datacenter"}, notes: true},
 	} {
 		s := newScene()
 		c.change(s)

@@ -46,8 +46,8 @@ const (
 func differ(a, b mvcc.Generation) bool { return a.Known && b.Known && a != b }
 
 // relate returns how the servers' state, as described by the metadata of a response, relates to o.
-// Servers before 0.7 do not report which writes have survived (the lineage), so with them every new
-// generation counts as a possible loss of data.
+// If the servers do not report which writes have survived (the lineage), every new generation counts
+// as a possible loss of data.
 func relate(state mvcc.Meta, o origin) relation {
 	l, sameGeneration := state.Lineage, !differ(state.Generation, o.generation)
 	fromOrigin := l.Cluster == o.generation.Cluster

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/discovery"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
 )
@@ -33,7 +33,7 @@ type heldName struct {
 }
 
 // ReportCache converts the status of a discovery cache into a [CacheReport] of limited size.
-func ReportCache(s forward.CacheStatus) CacheReport {
+func ReportCache(s discovery.Status) CacheReport {
 	r := CacheReport{Stale: s.Stale, Age: s.Age}
 	for _, i := range s.Held {
 		name := heldName{Node: i.Node.Name, Until: i.Until, LostToken: i.LostToken}

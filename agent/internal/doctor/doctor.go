@@ -58,31 +58,16 @@ type Doctor struct {
 
 var _ api.Doctor = (*Doctor)(nil)
 
-// Examine asks a server to examine the datacenter that o names. If no server of the local
-// datacenter can do so, Examine returns the faults that this agent can find by itself.
-func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis, error) {
-	return d.ExamineExcept(ctx, o, nil)
-}
-
-// ExamineExcept is like Examine, but omits the findings whose kind is listed in kinds.
-func (d *Doctor) ExamineExcept(ctx context.Context, o mvcc.ReadOptions, kinds []string) (api.Diagnosis, error) {
-	if err := checkKinds(kinds); err != nil {
-		return api.Diagnosis{}, err
-	}
-	return d.serve(ctx, o, examination{Skip: kinds})
-}
-
-// ExamineRecent is like Examine, but may return the result of a recent examination instead of
-// running a new one.
-func (d *Doctor) ExamineRecent(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis, error) {
-	return d.serve(ctx, o, examination{Recent: true})
-}
-
-func (d *Doctor) newFindings(e examination) *findings {
+func (d *Doctor) newFindings(e api.Examination) *findings {
 	return &findings{datacenter: d.Datacenter, omittedKinds: e.Skip, recent: e.Recent && len(e.Skip) == 0}
 }
 
-func (d *Doctor) serve(ctx context.Context, o mvcc.ReadOptions, e examination) (api.Diagnosis, error) {
+// Examine asks a server to examine the datacenter that o names. If no server of the local
+// datacenter can do so, Examine returns the faults that this agent can find by itself.
+func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions, e api.Examination) (api.Diagnosis, error) {
+	if err := checkKinds(e.Skip); err != nil {
+		return api.Diagnosis{}, err
+	}
 	f := d.newFindings(e)
 	// Never use the stale mode. A stale read abandons a slow server before that server's probes
 	// have timed out.
@@ -143,16 +128,7 @@ func (d *Doctor) outage(ctx context.Context, token string) error {
 	return errors.New("no server responds")
 }
 
-// examination is the request body of the RPC [method.Examine]. Agents before 0.7 send no body, and
-// servers before 0.7 ignore it.
-type examination struct {
-	Skip []string
-	// Recent allows the server to return the result of a recent examination. Servers before 0.8
-	// ignore it.
-	Recent bool `json:",omitempty"`
-}
-
-func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions, e examination) (out api.Diagnosis, err error) {
+func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions, e api.Examination) (out api.Diagnosis, err error) {
 	request, _ := json.Marshal(e) // strings always encode
 	body, err := d.Router.Call(ctx, o, method.Examine, request)
 	if err != nil {
@@ -171,7 +147,7 @@ func (d *Doctor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, s
 	if err != nil {
 		return err
 	}
-	var request examination
+	var request api.Examination
 	if len(body) > 0 {
 		if err := json.Unmarshal(body, &request); err != nil {
 			return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the examination: " + err.Error()}

@@ -88,7 +88,7 @@ func (d *Doctor) inspectServers(ctx context.Context, o mvcc.ReadOptions, recover
 	}
 	var health api.AutopilotHealth
 	if _, known := d.Inspector.Node.Leader(); known && !recovery {
-		health, r.autopilotErr = d.Autopilot(mvcc.WithToken(ctx, o.Token), o)
+		health, r.autopilotErr = d.Autopilot(ctx, o)
 	}
 	calls.Wait()
 	r.stalled = health.Stalled

@@ -72,9 +72,6 @@ func (f *findings) checkSharedReport(r Report) {
 			Summary: fmt.Sprintf("Server %s cannot be a member of the shared node %s: %s.", r.Node, p.Node, p.Join),
 			Fix:     "Remove that cause. The server then joins by itself.", Command: "muster catalog nodes"})
 	}
-	if p.AwaitsUpgrade {
-		f.note(checkShared, "Server %s acts as an ordinary agent until all servers support shared nodes.", r.Node)
-	}
 	if p.HiddenFromDNS {
 		warn(kindSharedHidden.code, "", "Allow the DNS tokens of all agents to read that node.", "muster acl token update -accessor-id=ID -append-templated-policy=builtin/dns",
 			"The DNS token of %s lacks node:read on the shared node %s.", r.Node, p.Node)

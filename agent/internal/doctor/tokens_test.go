@@ -39,7 +39,7 @@ func TestDeletedTokenNeverPassesForValid(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), linkTimeout)
 			defer cancel()
-			a := access.Client("a", func() string { return "" }, slowDenial(c.leader), slowDenial(c.server), access.Down{}, time.Now)
+			a := access.Client(nil, "a", func() string { return "" }, slowDenial(c.leader), slowDenial(c.server), access.Down{}, time.Now)
 			const servicesPerToken = 3
 			var secrets []string
 			for i := range servicesPerToken * c.tokens {
@@ -72,7 +72,7 @@ func TestUntestedBackupTokenIsNoPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		own, err := tokens.New(tokens.Config{})
 		must(t, err)
-		p := &Prober{Tokens: own, Access: access.Client("a", func() string { return "" }, slowDenial(time.Hour), slowDenial(time.Hour), access.Down{}, time.Now)}
+		p := &Prober{Tokens: own, Access: access.Client(nil, "a", func() string { return "" }, slowDenial(time.Hour), slowDenial(time.Hour), access.Down{}, time.Now)}
 		job := backupJob{dir: t.TempDir(), scheduled: true, running: true, backupUnit: backupUnit{custom: true, environment: map[string]string{"MUSTER_HTTP_TOKEN": "a"}}}
 		if faults, untested := p.probeBackupToken(t.Context(), job); len(faults) > 0 || !untested {
 			t.Errorf("got the faults %v, and untested is %t", faults, untested)

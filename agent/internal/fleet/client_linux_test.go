@@ -60,6 +60,9 @@ func (l *serverList) resolve(id string) (string, error) {
 	return "", fmt.Errorf("server %s has failed", id)
 }
 
+func (*serverList) Leaving() bool       { return false }
+func (*serverList) Expects(string) bool { return false }
+
 // client is a simulated agent: the real RPC client, server selection and anti-entropy sync, with
 // instances that have a TTL check each, a keepalive RPC and a subscription.
 type client struct {
@@ -277,3 +280,5 @@ func (c *client) Deregister(ctx context.Context, o mvcc.WriteOptions, d *catalog
 	_, err := c.store.Apply(ctx, o, d)
 	return err
 }
+
+func (*client) RecordSync(context.Context, mvcc.WriteOptions, string, mvcc.Meta) error { return nil }

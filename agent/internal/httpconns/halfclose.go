@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/internal/attempt"
 )
 
 // allowHalfClose returns r with a context that stays active for a short time if the client closes

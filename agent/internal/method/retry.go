@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/internal/attempt"
 )
 
 // Kind determines when a request may be repeated. The numbers are part of the wire format.

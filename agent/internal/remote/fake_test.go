@@ -12,8 +12,8 @@ import (
 
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/incident/incidenttest"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/wan"
-	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv"
@@ -97,7 +97,7 @@ func (w *fakeWAN) Apply(ctx context.Context, id string, _ *rpc.ApplyRequest) ([]
 }
 
 func (w *fakeWAN) Query(ctx context.Context, id string, q *rpc.QueryRequest, each func(rpc.Reply) error) (err error) {
-	probe, reply := q.Query[0] == peer.Probe, rpc.Reply{Meta: mvcc.Meta{KnownLeader: true}}
+	probe, reply := q.Query[0] == method.Probe.Number, rpc.Reply{Meta: mvcc.Meta{KnownLeader: true}}
 	if err = w.deliver(ctx, id, probe); err == nil && !probe {
 		reply.Body, err = state.EncodeAnswer(w.serve(ctx, q))
 	}

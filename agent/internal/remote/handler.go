@@ -28,7 +28,7 @@ func (h *Handler) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte, error
 	case r.Remote:
 		return nil, errNoPath
 	}
-	got, err := h.Gateway.fetch(ctx, request{kind: method.Command, options: mvcc.ReadOptions{Datacenter: r.Datacenter, Token: r.Token}, body: r.Command})
+	got, err := h.Gateway.fetch(ctx, request{kind: method.Command, options: mvcc.ReadOptions{Datacenter: r.Datacenter, Token: r.Token}, body: r.Command, write: r.Attempt})
 	return got.Body, err
 }
 

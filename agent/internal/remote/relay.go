@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"sync/atomic"
 
 	"github.com/muster-sd/muster/agent/forward"
@@ -19,10 +18,6 @@ type relay struct {
 	local       *forward.Store
 	datacenters atomic.Pointer[[]string] // the last list that a server returned
 }
-
-// errOldServer is the error with which a server of an earlier release rejects a relayed request;
-// see [request.wrap].
-var errOldServer = &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the call %#x needs a newer Muster", method.Relay.Number)}
 
 // do sends a request through a local server. It tries another local server only if the previous one
 // is down, or does not know the datacenter. Errors from the remote datacenter are final, and do not
@@ -44,7 +39,7 @@ func (h *relay) do(ctx context.Context, r request, each func(rpc.Reply) error) e
 			left = left[1:]
 			retry, err := r.attempt(ctx, h.local.Calls, id, each)
 			switch {
-			case mvcc.CodeOf(err) == mvcc.NoPath, errors.Is(err, errOldServer):
+			case mvcc.CodeOf(err) == mvcc.NoPath:
 				unknown = true
 			case !retry, rpc.Leaderless(err), timedOutAtGateway(err):
 				return false, err

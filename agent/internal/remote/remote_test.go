@@ -15,7 +15,6 @@ import (
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/method"
-	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -238,6 +237,9 @@ func (lanPool) Servers() []gossip.Member {
 	return []gossip.Member{{ID: "dc1-a", Status: gossip.Alive, Tags: tags}, {ID: "dc1-b", Status: gossip.Alive, Tags: tags}}
 }
 
+func (lanPool) Leaving() bool       { return false }
+func (lanPool) Expects(string) bool { return false }
+
 func TestRelay(t *testing.T) {
 	for name, tt := range map[string]struct {
 		kind         kind
@@ -248,8 +250,6 @@ func TestRelay(t *testing.T) {
 	}{
 		"target unreachable":    {read, unreachable("dc2", io.EOF), nil, mvcc.Unreachable, 1, false},
 		"target without leader": {command, &mvcc.Error{Code: mvcc.NoLeader}, nil, mvcc.NoLeader, 1, false},
-		"one old server":        {change, &mvcc.Error{Code: mvcc.Invalid, Text: "the call 0xef needs a newer Muster"}, nil, 0, 2, false},
-		"only old servers":      {read, errOldServer, errOldServer, mvcc.NoPath, 2, false},
 		"target timed out":      {read, fmt.Errorf("%w", context.DeadlineExceeded), nil, mvcc.Internal, 1, false},
 		"local server killed":   {command, errRefused(), nil, 0, 2, true},
 		"write interrupted":     {command, io.EOF, nil, mvcc.Timeout, 1, false},
@@ -272,7 +272,7 @@ func FuzzUnwrap(f *testing.F) {
 	f.Add([]byte("\x03\x02id\xe4{}"))
 	f.Add([]byte("\x01\xff"))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		body = append([]byte{peer.Relay}, body...)
+		body = append([]byte{method.Relay.Number}, body...)
 		if r, err := unwrap(&rpc.QueryRequest{Query: body}); err == nil && !bytes.Equal(r.wrap().body, body) {
 			t.Errorf("%q is decoded as %+v", body, r)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -17,6 +18,7 @@ type request struct {
 	options mvcc.ReadOptions
 	server  string // the node ID of the only server that may serve it, or empty
 	body    []byte
+	write   attempt.Attempt // the ID and expiry of a command or change
 	// These are the fields of the same names in [rpc.QueryRequest].
 	sharing  rpc.Sharing
 	hedge    *rpc.Hedge
@@ -37,11 +39,11 @@ func (r request) attempt(ctx context.Context, calls forward.Caller, id string, e
 	o, replied := r.options, false
 	if r.kind == method.Command {
 		var result []byte
-		if result, err = calls.Apply(ctx, id, &rpc.ApplyRequest{Datacenter: o.Datacenter, Token: o.Token, Command: r.body}); err == nil {
+		if result, err = calls.Apply(ctx, id, &rpc.ApplyRequest{Datacenter: o.Datacenter, Token: o.Token, Attempt: r.write, Command: r.body}); err == nil {
 			return false, each(rpc.Reply{Body: result})
 		}
 	} else {
-		q := rpc.QueryRequest{Token: o.Token, Options: o, Short: o.Index == 0, Expires: r.kind == method.Change, Query: r.body}
+		q := rpc.QueryRequest{Token: o.Token, Options: o, Short: o.Index == 0, Expires: r.kind == method.Change, Attempt: r.write, Query: r.body}
 		q.Sharing, q.Hedge, q.Progress = r.sharing, r.hedge, r.progress
 		err = calls.Query(ctx, id, &q, func(reply rpc.Reply) error {
 			replied = true
@@ -63,10 +65,8 @@ func (r request) attempt(ctx context.Context, calls forward.Caller, id string, e
 //
 //	[method.Relay][kind 1][length of the server ID 1][server ID][body]
 //
-// The wrapper is needed because servers of earlier releases ignore the datacenter of a non-query
-// RPC, and would serve it locally. They reject the unknown method Relay instead, and the client
-// agent tries the next local server. Commands are not wrapped, because all releases check their
-// datacenter.
+// The local server needs the kind to decide whether it may retry the request. Commands are not
+// wrapped, because they have their own RPC.
 func (r request) wrap() request {
 	if r.kind != method.Command {
 		r.body = method.Relay.Request([]byte{byte(r.kind), byte(len(r.server))}, []byte(r.server), r.body)
@@ -82,7 +82,7 @@ func unwrap(q *rpc.QueryRequest) (request, error) {
 		return request{}, &mvcc.Error{Code: mvcc.Invalid, Text: "the request for another datacenter is malformed"}
 	}
 	end := header + int(b[2])
-	r := request{kind: method.Kind(b[1]), options: q.Options, server: string(b[header:end]), body: b[end:]}
+	r := request{kind: method.Kind(b[1]), options: q.Options, server: string(b[header:end]), body: b[end:], write: q.Attempt}
 	r.options.Token = q.Token
 	return r, nil
 }

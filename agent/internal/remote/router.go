@@ -66,7 +66,7 @@ func (r *Router) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state
 	if err != nil {
 		return state.Result{}, err
 	}
-	got, err := r.fetch(ctx, request{kind: method.Command, options: mvcc.ReadOptions{Datacenter: o.Datacenter, Token: o.Token}, body: entry})
+	got, err := r.fetch(ctx, request{kind: method.Command, options: mvcc.ReadOptions{Datacenter: o.Datacenter, Token: o.Token}, body: entry, write: o.Attempt})
 	if err != nil {
 		return state.Result{}, err
 	}

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 

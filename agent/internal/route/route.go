@@ -58,7 +58,7 @@ func (r Router) Stream(ctx context.Context, o mvcc.ReadOptions, m method.Method,
 	case m.Kind == method.Read:
 		reply, err = r.Servers.Query(ctx, o, m.Request(body))
 	default:
-		reply.Body, err = r.Servers.Operate(mvcc.WithToken(ctx, o.Token), m.Request(body))
+		reply.Body, err = r.Servers.Operate(ctx, o.Token, m.Request(body))
 		err = r.Servers.UncertainCall(ctx, "", err) // no server ID is needed, because err already has it
 	}
 	if err != nil {

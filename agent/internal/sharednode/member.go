@@ -24,14 +24,6 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Versions reports which protocol versions the servers support.
-type Versions interface {
-	// Require returns an error unless all servers support the version. MayPropose reports whether
-	// all live servers do.
-	Require(version int) error
-	MayPropose(version int) bool
-}
-
 // Config connects a [Member] to its server.
 type Config struct {
 	// Node returns the current value of the setting shared_node. While it is empty, the server
@@ -41,9 +33,8 @@ type Config struct {
 	// Address is the server's advertised address.
 	Address netip.Addr
 	// Own holds the registrations on the server's own node.
-	Own      *local.Registry
-	Replica  *replica.Store
-	Versions Versions
+	Own     *local.Registry
+	Replica *replica.Store
 	// Apply executes a command with a caller's token.
 	Apply func(context.Context, mvcc.WriteOptions, any) (state.Result, error)
 	// Call sends an RPC to the server with the given node ID.
@@ -99,24 +90,6 @@ func New(cfg Config) *Member {
 
 func (m *Member) view() *state.View { return m.cfg.Replica.Machine.View() }
 
-// node returns the shared node that requests go to, or "" if this server acts as an ordinary agent.
-func (m *Member) node(ctx context.Context) (string, error) {
-	name, versions := m.cfg.Node(), m.cfg.Versions
-	if name == "" || versions.Require(state.SharedVersion) == nil {
-		return name, nil
-	}
-	if !versions.MayPropose(state.SharedVersion) {
-		return "", nil
-	}
-	// Every live server supports shared nodes, but a server that is down seems not to. That server
-	// may have been upgraded already, and this server's state may be too old to show it, as happens
-	// just after a start. Wait until the state is up to date, and test again.
-	if _, _, err := m.cfg.Replica.View(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}); err != nil || versions.Require(state.SharedVersion) != nil {
-		return "", err
-	}
-	return name, nil
-}
-
 // Run keeps this server a member of the shared node in the setting shared_node, if any, until ctx
 // is done.
 func (m *Member) Run(ctx context.Context) error {
@@ -124,7 +97,7 @@ func (m *Member) Run(ctx context.Context) error {
 		// A crash may have interrupted the move of a registration to the shared node. Finish such
 		// moves even if shared_node has been unset since.
 		m.finishMoves(ctx)
-		if name, _ := m.node(ctx); name != "" {
+		if name := m.cfg.Node(); name != "" {
 			m.serve(ctx, name)
 		}
 	}

@@ -7,8 +7,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-
-	"github.com/muster-sd/muster/agent/state"
 )
 
 // Problems describes a server's problems with its shared node, which only that server can observe.
@@ -18,8 +16,6 @@ type Problems struct {
 	Node string `json:",omitempty"`
 	// Join is the reason why the server cannot join the shared node, or empty.
 	Join string `json:",omitempty"`
-	// AwaitsUpgrade is set while some server does not support shared nodes.
-	AwaitsUpgrade bool `json:",omitempty"`
 	// HiddenFromDNS is set if the DNS token can read the server's own node, but not the shared one.
 	HiddenFromDNS bool `json:",omitempty"`
 	// Own lists the instances that would leave discovery if this server failed, because they were
@@ -52,13 +48,6 @@ func (m *Member) Problems() Problems {
 	if joinErr != nil {
 		p.Join = joinErr.Error()
 	}
-	// Require also fails if a server is down and its version is unknown, unless the replicated
-	// state shows that the upgrade has finished. While this server is starting, its copy of the
-	// state may be too old to show that, although the server that is down has been upgraded. During
-	// the start, therefore, report an unfinished upgrade only if a live server is outdated, which
-	// is what MayPropose checks.
-	starting := m.cfg.Replica.Ready() != nil
-	p.AwaitsUpgrade = m.cfg.Versions.Require(state.SharedVersion) != nil && (!starting || !m.cfg.Versions.MayPropose(state.SharedVersion))
 	p.HiddenFromDNS = m.hiddenFromDNS(p.Node)
 	for _, id := range slices.Sorted(maps.Keys(stayed)) {
 		if own := m.cfg.Own.ClientService(id); own != nil {

@@ -19,10 +19,10 @@ import (
 // CatchUp waits until this server has applied every acknowledged change to the shared node, so that
 // later reads reflect those changes.
 func (m *Member) CatchUp(ctx context.Context) error {
-	node, err := m.node(ctx)
-	if node != "" {
-		_, _, err = m.cfg.Replica.View(ctx, mvcc.ReadOptions{})
+	if m.cfg.Node() == "" {
+		return nil
 	}
+	_, _, err := m.cfg.Replica.View(ctx, mvcc.ReadOptions{})
 	return err
 }
 

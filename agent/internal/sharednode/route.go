@@ -19,10 +19,8 @@ func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() err
 	if m.cfg.Node() == "" || (there == nil && m.cfg.Own.FileService(id)) {
 		return onOwn()
 	}
-	node, err := m.node(ctx)
+	node := m.cfg.Node()
 	switch own := m.cfg.Own.ClientService(id); {
-	case err != nil:
-		return err
 	case node == "":
 		return onOwn()
 	case own == nil || (there != nil && !shared.SameInstance(there, &own.Service)):

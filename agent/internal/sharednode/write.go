@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/muster-sd/muster/agent/internal/registration"
-	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -17,10 +16,7 @@ import (
 // otherwise on its own node. A registration on the shared node is committed to Raft when AddService
 // returns.
 func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.Registration, replace bool) error {
-	node, err := m.node(ctx)
-	if err != nil {
-		return err
-	}
+	node := m.cfg.Node()
 	if node == "" {
 		return m.cfg.Own.AddService(ctx, o, reg, replace)
 	}
@@ -32,8 +28,7 @@ func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.
 	}
 	old := m.SharedInstance(reg.Service.ID)
 	reg = *registration.Readdressed(&reg, old)
-	cmd := &shared.Register{Node: node, ServiceID: reg.Service.ID, Service: registration.ServiceRow(node, &reg), Replace: replace}
-	cmd.ResetIfMoved = m.cfg.Versions.Require(state.SharedResetVersion) == nil
+	cmd := &shared.Register{Node: node, ServiceID: reg.Service.ID, Service: registration.ServiceRow(node, &reg), Replace: replace, ResetIfMoved: true}
 	for _, d := range reg.Checks {
 		// If several checks have the same ID, the last one wins, as it does at an ordinary agent.
 		cmd.Checks = slices.DeleteFunc(cmd.Checks, func(c shared.NewCheck) bool { return c.Row.ID == d.ID })
@@ -86,10 +81,7 @@ func (m *Member) RemoveOwnService(ctx context.Context, o mvcc.WriteOptions, id s
 
 // AddCheck registers a check of an existing instance.
 func (m *Member) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.Definition) error {
-	node, err := m.node(ctx)
-	if err == nil {
-		err = registration.PrepareCheck(&d)
-	}
+	node, err := m.cfg.Node(), registration.PrepareCheck(&d)
 	if err == nil && node != "" && (!m.cfg.Own.FileService(d.ServiceID) || m.SharedInstance(d.ServiceID) != nil) {
 		err = m.validateCheck(node, &d)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // Cache returns the discovery cache of a client agent, and nil on a server.
-func (s *Store) Cache() *forward.Copies { return s.cache }
+func (s *Store) Cache() *discovery.Cache { return s.cache }
 
 // TryRead returns the result that the reader from [Store.Cached] would return, if that result is in
 // memory. If it is not, TryRead has no effect and returns false. It never waits.
@@ -42,9 +42,9 @@ func (u uncached) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvc
 }
 
 // through is a reader that adds the discovery cache's fallbacks to the reader in the field from;
-// see [forward.Copies.ReadThrough].
+// see [discovery.Cache.ReadThrough].
 type through struct {
-	cache *forward.Copies
+	cache *discovery.Cache
 	from  forward.Reader
 }
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
@@ -24,24 +24,28 @@ type writer interface {
 // applyOnce executes a command at most once. While its outcome is unknown, it repeats the command
 // under the same ID until the hold timeout.
 func (s *Store) applyOnce(ctx context.Context, w writer, o mvcc.WriteOptions, cmd any) (state.Result, error) {
-	a := attempt.First()
-	a.Renewal = state.IsRenewal(cmd)
-	recall := recallOf(cmd)
-	a.Shared = recall != nil
-	if s.config.Replica != nil {
-		a.After = s.config.Replica.Position()
+	kind, recall := attempt.Ordinary, recallOf(cmd)
+	switch {
+	case state.IsRenewal(cmd):
+		kind = attempt.Renewal
+	case recall != nil:
+		kind = attempt.Shared
 	}
-	result, unknown := w.Apply(attempt.With(ctx, a), o, cmd)
-	ctx = attempt.With(attempt.Client(ctx), a)
-	if mvcc.CodeOf(unknown) != mvcc.Timeout || ctx.Err() != nil || (a.Untracked && !a.Renewal) {
+	o.Attempt = attempt.First(kind)
+	if s.config.Replica != nil {
+		*o.Attempt.After = s.config.Replica.Position()
+	}
+	result, unknown := w.Apply(ctx, o, cmd)
+	ctx = attempt.Client(ctx)
+	if mvcc.CodeOf(unknown) != mvcc.Timeout || ctx.Err() != nil {
 		return result, unknown
 	}
 
-	a.Repeat = !a.Renewal
-	if a.Shared {
+	o.Attempt.Repeat = kind != attempt.Renewal
+	if kind == attempt.Shared {
 		cmd = recall
 	}
-	hold := max(0, s.config.Forward.Hold-time.Since(a.Began.Monotonic)) + repeatGrace
+	hold := max(0, s.config.Forward.Hold-time.Since(o.Attempt.Began.Monotonic)) + repeatGrace
 	ctx, cancel := context.WithTimeout(ctx, hold)
 	defer cancel()
 	err := method.Failover{
@@ -51,7 +55,7 @@ func (s *Store) applyOnce(ctx context.Context, w writer, o mvcc.WriteOptions, cm
 			switch code := mvcc.CodeOf(err); {
 			case err == nil, result.Err != nil:
 				return false, nil
-			case a.Renewal && code != mvcc.Timeout:
+			case kind == attempt.Renewal && code != mvcc.Timeout:
 				return false, err
 			default:
 				// This repetition has failed, which says nothing about whether an earlier attempt

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/forward"
-	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -33,14 +33,12 @@ type outcome struct {
 type scripted struct {
 	forward.Reader
 	outcomes []outcome
-	legacy   bool // the server drops the IDs of writes
 	attempts []attempt.Attempt
 }
 
-func (b *scripted) Apply(ctx context.Context, _ mvcc.WriteOptions, _ any) (state.Result, error) {
-	a, next := attempt.Of(ctx), b.outcomes[min(len(b.attempts), len(b.outcomes)-1)]
-	a.Untracked = b.legacy
-	b.attempts = append(b.attempts, *a)
+func (b *scripted) Apply(_ context.Context, o mvcc.WriteOptions, _ any) (state.Result, error) {
+	next := b.outcomes[min(len(b.attempts), len(b.outcomes)-1)]
+	b.attempts = append(b.attempts, o.Attempt)
 	return next.result, next.err
 }
 
@@ -56,7 +54,7 @@ func TestFailedRepetitionKeepsTheOutcomeUnknown(t *testing.T) {
 	for name, repetition := range map[string]outcome{
 		"no leader":       {err: errNoLeader},
 		"denied":          {err: errDenied},
-		"expired":         {err: attempt.ErrExpired},
+		"expired":         {err: mvcc.ErrExpired},
 		"rate limit":      {err: &mvcc.Error{Code: mvcc.RetryLater, Text: "rate limit exceeded"}},
 		"shutdown":        {err: &mvcc.Error{Code: mvcc.ShuttingDown, Text: "the agent is stopping"}},
 		"earlier release": {err: &mvcc.Error{Code: mvcc.NotUpgraded, Text: "the server is too old"}},
@@ -95,9 +93,8 @@ func TestRepetitionReturnsTheResultOfTheWrite(t *testing.T) {
 
 func TestWritesThatAreNotRepeated(t *testing.T) {
 	for name, b := range map[string]*scripted{
-		"success":         {outcomes: []outcome{{}}},
-		"refusal":         {outcomes: []outcome{{err: errNoLeader}}},
-		"earlier release": {outcomes: []outcome{{err: errUnknown}}, legacy: true},
+		"success": {outcomes: []outcome{{}}},
+		"refusal": {outcomes: []outcome{{err: errNoLeader}}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			if _, err := b.write(t.Context()); !errors.Is(err, b.outcomes[0].err) || len(b.attempts) != 1 {

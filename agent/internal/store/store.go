@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/access"
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/discovery"
 	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rights"
@@ -40,9 +41,9 @@ type Config struct {
 	// Took records the duration of a query under a metric name.
 	Took func(metric string, began time.Time)
 	// Copies receives the metrics of a client agent's caches.
-	Copies *forward.CopyCounts
+	Copies *discovery.Counts
 	// Cache configures the discovery cache of a client agent.
-	Cache forward.CacheConfig
+	Cache discovery.Config
 	// Now returns the wall-clock time.
 	Now func() time.Time
 }
@@ -61,8 +62,8 @@ type Store struct {
 	backend           backend
 	cached, discovery forward.Reader
 	access            *access.Access
-	cache             *forward.Copies // nil on a server
-	detour            *detour         // the backend of a server; nil on a client agent
+	cache             *discovery.Cache // nil on a server
+	detour            *detour          // the backend of a server; nil on a client agent
 }
 
 // New returns a Store. Its caches are refreshed until ctx is done.
@@ -84,10 +85,10 @@ func New(ctx context.Context, c Config) *Store {
 	if c.Tokens != nil {
 		c.Cache.OwnTokens = func() []string { return slices.Compact([]string{c.Tokens.DNS(), c.Tokens.Agent()}) }
 	}
-	s.cache = forward.NewDiscoveryCache(ctx, servers, c.Copies, c.Cache)
+	s.cache = discovery.New(ctx, servers, c.Forward.AsSubscribed(), c.Copies, c.Cache)
 	s.backend, s.cached, s.discovery = c.Forward, s.cache, through{s.cache, servers}
 	if c.Tokens != nil {
-		s.access = access.PooledClient(c.Cache.Caches, c.Node, c.Tokens.Recovery, s, s.cache, c.Down, c.Now)
+		s.access = access.Client(c.Cache.Caches, c.Node, c.Tokens.Recovery, s, s.cache, c.Down, c.Now)
 	}
 	return s
 }

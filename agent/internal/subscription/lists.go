@@ -7,7 +7,7 @@ import (
 
 // Differences are defined only for lists of service entries. To send another list as differences,
 // the server wraps each of its rows in a service entry. It does that for blocking queries, but not
-// in subscriptions, because client agents before 0.7 would not unwrap the rows.
+// in subscriptions.
 
 // Wrap converts a list of checks, nodes, instances or service names to a list with one service
 // entry for each row. It returns any other value unchanged. The queries with such results are

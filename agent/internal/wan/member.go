@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/agent/gossip"
-	"github.com/muster-sd/muster/agent/state"
 )
 
 const (
@@ -38,11 +37,8 @@ type Server struct {
 	wire gossip.Member
 }
 
-// Participates reports whether a member of the LAN pool is also in a WAN pool. It checks the
-// protocol version too, because older servers set PortTag without binding the port.
-func Participates(m gossip.Member) bool {
-	return m.Tags[PortTag] != "" && version(m) >= state.WANVersion
-}
+// Participates reports whether a member of the LAN pool is also in a WAN pool.
+func Participates(m gossip.Member) bool { return m.Tags[PortTag] != "" }
 
 // wireMember converts a server of the LAN pool to its entry in the WAN gossip pool, with the
 // address at. The entry's name is NODE.DATACENTER/SUFFIX, where the suffix is a hash of the name,

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -182,8 +182,8 @@ func testRemoteServersAreUnprivileged(t *testing.T) {
 		})
 	}
 	for call, want := range map[byte]mvcc.Code{
-		peer.Status: 0, peer.State: mvcc.Denied, peer.Admit: mvcc.Denied, peer.Bootstrap: mvcc.Denied,
-		peer.Keepalive: mvcc.Denied, peer.Committed: mvcc.Denied, peer.Relay: mvcc.Invalid,
+		method.Status.Number: 0, method.State.Number: mvcc.Denied, method.Admit.Number: mvcc.Denied, method.Bootstrap.Number: mvcc.Denied,
+		method.Keepalive.Number: mvcc.Denied, method.Committed.Number: mvcc.Denied, method.Relay.Number: mvcc.Invalid,
 	} {
 		expect(fmt.Sprintf("RPC %#x", call), want, func() error {
 			return c.Query(t.Context(), a.NodeID(), &rpc.QueryRequest{Forwarded: true, Query: []byte{call}}, func(rpc.Reply) error { return nil })

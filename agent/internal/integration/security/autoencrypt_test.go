@@ -19,8 +19,8 @@ import (
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -163,7 +163,7 @@ func TestAutoEncryptGrantsOnlyAClientIdentity(t *testing.T) {
 			var accepted []byte
 			for protocol := byte(1); protocol <= 5; protocol++ {
 				d := rpc.Dialer{Resolve: resolve, TLS: func() *tls.Config { return c.config }}
-				if conn, err := d.Dial(protocol, server.NodeID(), time.Minute); err == nil {
+				if conn, err := d.Dial(t.Context(), protocol, server.NodeID(), time.Minute); err == nil {
 					accepted = append(accepted, protocol)
 					_ = conn.Close()
 				}
@@ -182,7 +182,7 @@ func TestAutoEncryptGrantsOnlyAClientIdentity(t *testing.T) {
 			t.Fatal(err)
 		}
 		agenttest.Eventually(t, "both calls are denied", func() error {
-			download := client.Query(t.Context(), server.NodeID(), &rpc.QueryRequest{Query: []byte{peer.State}}, func(rpc.Reply) error { return nil })
+			download := client.Query(t.Context(), server.NodeID(), &rpc.QueryRequest{Query: []byte{method.State.Number}}, func(rpc.Reply) error { return nil })
 			_, create := client.Apply(t.Context(), server.NodeID(), &rpc.ApplyRequest{Command: command, Forwarded: true})
 			if mvcc.CodeOf(download) != mvcc.Denied || mvcc.CodeOf(create) != mvcc.Denied {
 				return fmt.Errorf("got %v and %v", download, create)

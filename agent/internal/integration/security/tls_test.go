@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
@@ -64,7 +64,7 @@ func TestOnlyServersAskForTheState(t *testing.T) {
 			ID: name, Resolve: func(string) (string, error) { return a.ServerAddr(), nil }, TLS: func() *tls.Config { return security },
 		})
 		size := 0
-		err := client.Query(t.Context(), a.NodeID(), &rpc.QueryRequest{Query: []byte{peer.State}}, func(r rpc.Reply) error {
+		err := client.Query(t.Context(), a.NodeID(), &rpc.QueryRequest{Query: []byte{method.State.Number}}, func(r rpc.Reply) error {
 			size += len(r.Body)
 			return nil
 		})
@@ -128,7 +128,7 @@ func TestTLSRefusals(t *testing.T) {
 			}
 			conn, err := rpc.Dialer{
 				ID: "test", Resolve: func(string) (string, error) { return a.ServerAddr(), nil }, TLS: func() *tls.Config { return c.tls },
-			}.Dial(protocol, a.NodeID(), 0)
+			}.Dial(t.Context(), protocol, a.NodeID(), 0)
 			if err == nil {
 				_ = conn.Close()
 			}

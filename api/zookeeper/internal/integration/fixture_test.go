@@ -132,3 +132,5 @@ func (f *fixture) Sync(ctx context.Context) (zxid int64, err error) {
 
 func (f *fixture) Trusted() error { return nil }
 func (f *fixture) Mode() string   { return "leader" }
+
+func (*fixture) Limited() bool { return false }

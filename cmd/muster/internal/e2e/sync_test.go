@@ -16,7 +16,6 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
@@ -80,20 +79,6 @@ func TestSyncBeforeAnswer(t *testing.T) {
 				t.Errorf("%d syncs of an agent that has no files", syncs)
 			}
 		})
-	}
-}
-
-// No configuration key with "sync" in its name has any effect, so none can turn off syncing to
-// disk. See also logStoreKeys.
-func TestNoKeyTurnsSyncingOff(t *testing.T) {
-	var found []string
-	for _, key := range config.Keys() {
-		if strings.Contains(key.Path, "sync") && key.Support == config.Works {
-			found = append(found, key.Path)
-		}
-	}
-	if found != nil {
-		t.Errorf("these keys have an effect: %v; if they are about writing to disk, TestSyncBeforeAnswer must try them", found)
 	}
 }
 

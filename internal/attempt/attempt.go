@@ -9,8 +9,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"math/rand/v2"
-
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // ID identifies a write across its attempts. The zero ID means that the write is never repeated.
@@ -20,49 +18,46 @@ type ID [16]byte
 // no other token can obtain the write's result.
 type Tag [16]byte
 
-// Attempt holds the ID and the expiry of a write, and is passed along in the write's context. Only
-// the goroutine that serves the write may use it.
+// Kind says how a write may be sent again. It is not sent to other agents.
+type Kind uint8
+
+const (
+	// Ordinary is the kind of most writes. Such a write is repeated under its ID, after the earlier
+	// attempt has expired.
+	Ordinary Kind = iota
+	// Renewal is the kind of a write that is harmless when it arrives late or twice, such as the
+	// renewal of a session. After a failure, it is sent again without waiting for its expiry, and
+	// the leader does not make it wait for earlier writes.
+	Renewal
+	// Shared is the kind of a write that combines the writes of several clients. A shared write that
+	// is delayed is not executed, because some of those clients may have given up. A repetition only
+	// looks up the earlier result, and never executes the write. The time until a shared write
+	// expires includes connecting to the server and reading its clock.
+	Shared
+)
+
+// Attempt holds the ID and the expiry of a write. The zero value describes a write that is never
+// repeated.
 type Attempt struct {
-	ID ID
+	ID   ID
+	Kind Kind
 	// Expiry is when the leader stops accepting this attempt. It is zero on the agent that received
 	// the write from its client, which chooses the expiry when it sends the write.
 	Expiry Time
 
 	// Repeat is set if an earlier attempt of this write may have taken effect. If that attempt has
-	// a log entry, the entry was appended after the time Began, and has an index above After. After
-	// is zero if no such index is known.
+	// a log entry, the entry was appended after the time Began, and has an index above *After.
 	Repeat bool
 	Began  Time
-	After  uint64
-
-	// The remaining fields are local to this process, and are not sent to other agents.
-
-	// Renewal is set if the write is harmless when it arrives late or twice, as with the renewal of
-	// a session. After a failure, such a write is sent again without waiting for its expiry, and
-	// the leader does not make it wait for earlier writes.
-	Renewal bool
-	// Shared is set if the write combines the writes of several clients. A shared write that is
-	// delayed is not executed, because some of those clients may have given up; the caller gets
-	// [ErrExpired] instead. A repetition only looks up the earlier result, and never executes the
-	// write. The time until a shared write expires includes connecting to the server and reading
-	// its clock.
-	Shared bool
-	// Untracked is set once the write was sent to a server of an earlier release, which ignores its
-	// ID. Such a write must not be repeated, because it could take effect twice.
-	Untracked bool
-	// Tag identifies the write in its log entry, and is zero for a write without an ID. If Term is
-	// not zero, the entry may be appended only in that Raft term. The leader sets both fields.
-	Tag  Tag
-	Term uint64
+	// After points to zero while no such index is known. All attempts of a write share the index,
+	// because it is learned from the server to which the first attempt is sent. Only the goroutine
+	// that serves the write may use it.
+	After *uint64
 }
 
-// ErrExpired is the error for an attempt that reached the leader after its expiry. The attempt had
-// no effect.
-var ErrExpired = &mvcc.Error{Code: mvcc.Expired, Text: "the write expired before the leader could accept it: nothing was changed"}
-
 // First returns the first attempt of a new write.
-func First() *Attempt {
-	a := &Attempt{Began: Now()}
+func First(kind Kind) Attempt {
+	a := Attempt{Kind: kind, Began: Now(), After: new(uint64)}
 	binary.LittleEndian.PutUint64(a.ID[:8], rand.Uint64())
 	binary.LittleEndian.PutUint64(a.ID[8:], rand.Uint64())
 	return a
@@ -70,13 +65,13 @@ func First() *Attempt {
 
 // Inherited reports whether the attempt was received from another agent, which has set its expiry.
 // That agent waits for the expiry before it reports an unknown outcome, and sends the write again
-// after [ErrExpired].
+// if the leader has rejected it as expired.
 func (a *Attempt) Inherited() bool { return !a.Expiry.Monotonic.IsZero() }
 
 // Urgent reports whether the write must not wait for a leader or a connection. That is true for the
 // first attempt of a write that combines the writes of several clients, because any of those
 // clients may give up meanwhile.
-func (a *Attempt) Urgent() bool { return a.Shared && !a.Repeat }
+func (a *Attempt) Urgent() bool { return a.Kind == Shared && !a.Repeat }
 
 // Expired reports whether the attempt has an expiry that has passed, so that it must be rejected.
 func (a *Attempt) Expired() bool { return a.Inherited() && a.Expiry.Until() <= 0 }
@@ -90,20 +85,6 @@ func (id ID) Tag(token string) Tag {
 	var buf [64]byte
 	sum := sha256.Sum256(append(append(buf[:0], id[:]...), token...))
 	return Tag(sum[:])
-}
-
-type key struct{}
-
-// With returns a context that carries a. Pass nil to hide the attempt of ctx, if a separate write
-// is made while another one is being served.
-func With(ctx context.Context, a *Attempt) context.Context { return context.WithValue(ctx, key{}, a) }
-
-// Of returns the Attempt that ctx carries, or a new zero Attempt if there is none.
-func Of(ctx context.Context) *Attempt {
-	if a, _ := ctx.Value(key{}).(*Attempt); a != nil {
-		return a
-	}
-	return new(Attempt)
 }
 
 type clientKey struct{}

@@ -18,7 +18,7 @@ func TestGrace(t *testing.T) {
 			defer cancel()
 			ctx, done := WithGrace(input, period)
 			defer done()
-			time.AfterFunc(c.waits, func() { EndGrace(With(ctx, nil)) })
+			time.AfterFunc(c.waits, func() { EndGrace(context.WithoutCancel(ctx)) })
 			if <-ctx.Done(); time.Since(began) != c.want {
 				t.Errorf("%+v: ended after %v", c, time.Since(began))
 			}
