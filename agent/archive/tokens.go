@@ -18,7 +18,7 @@ func (a *Archiver) planTokens(view *state.View, deleted func(acl.Secret) bool, r
 	current, now := a.Replica.Machine.View(), a.Replica.Now().UnixNano()
 	var edits state.TokenEdits
 	if !revive {
-		view, edits = view.OmittingTokens(current, deleted, a.Servers.Datacenter, now)
+		view, edits = view.OmittingTokens(current, a.Replica.Node.CommandAt, deleted, a.Servers.Datacenter, now)
 	}
 	report.UndoneTokens, report.UndoneTokenCount = listTokens(current.ACL.MissingFrom(view.ACL, now))
 	report.RevivedTokens, report.RevivedTokenCount = listTokens(view.ACL.MissingFrom(current.ACL, now))

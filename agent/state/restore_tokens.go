@@ -28,20 +28,23 @@ type TokenEdits struct {
 // management tokens, so that the operator is not locked out. It returns a snapshot of another
 // cluster unchanged. now is the current time in Unix nanoseconds.
 //
-// A token that current lacks was not necessarily deleted, because an earlier restore or a recovery
-// may have undone its creation. The token counts as deleted only if current descends from a state
-// that had the token, or if deleted returns true for its secret; see [Machine.DeletedTokens].
+// A token that current lacks was not necessarily deleted. An earlier restore, a recovery or a backup
+// of the servers' disks may have undone its creation. The token counts as deleted only if current
+// certainly descends from a state that had the token, or if deleted returns true for its secret; see
+// [Machine.DeletedTokens]. commandAt returns the command at an index of current's Raft log, or nil.
 //
 // The leader calls OmittingTokens before it writes the snapshot to the log. The rules are therefore
 // not part of any command, and servers of earlier releases restore the same state.
-func (v *View) OmittingTokens(current *View, deleted func(acl.Secret) bool, datacenter string, now int64) (*View, TokenEdits) {
+func (v *View) OmittingTokens(
+	current *View, commandAt func(index uint64) []byte, deleted func(acl.Secret) bool, datacenter string, now int64,
+) (*View, TokenEdits) {
 	var edits TokenEdits
 	if !current.Owns(v) {
 		return v, edits
 	}
-	common := current.commonIndex(v)
+	had := current.hadToken(v, commandAt)
 	for _, t := range v.ACL.MissingFrom(current.ACL, now) {
-		if t.CreateIndex <= common || deleted(t.Secret) {
+		if had(t) || deleted(t.Secret) {
 			edits.Omitted = append(edits.Omitted, t)
 		}
 	}
@@ -61,18 +64,28 @@ func (v *View) OmittingTokens(current *View, deleted func(acl.Secret) bool, data
 	return tx.commit(), edits
 }
 
-// commonIndex returns an index up to which v is known to have applied the writes that led to a
-// snapshot of its own. It returns zero if v does not show such an index. That is the case if more
-// than one restore or recovery lies between the two states.
-func (v *View) commonIndex(snapshot *View) uint64 {
+// hadToken returns a function that reports whether v certainly descends from a state that had a
+// given token of a snapshot of v's own cluster.
+//
+// The indexes alone cannot show that. Servers whose disks were reverted keep their cluster ID, and
+// use the lost indexes again. The proof is therefore a write that both histories contain, and that
+// is not older than the token: the snapshot's last command, or the creation of another token.
+func (v *View) hadToken(snapshot *View, commandAt func(index uint64) []byte) func(*acl.Token) bool {
+	limit := v.lineageLimit(snapshot)
+	// A state has the time of its last command, unless an earlier command had a later time.
+	if e, _, err := Decode(commandAt(v.LogIndex(snapshot.Index))); err == nil && e.At == snapshot.At {
+		return func(t *acl.Token) bool { return t.CreateIndex <= limit }
+	}
+	return snapshot.ACL.PrecedesCommonToken(v.ACL, limit)
+}
+
+// lineageLimit returns the highest index up to which v can have applied the writes that led to a
+// snapshot of its own, given the restores and recoveries since. It returns zero if more than one
+// of them lies between the two states.
+func (v *View) lineageLimit(snapshot *View) uint64 {
 	b, sameCluster := v.basis(), snapshot.Cluster() == v.Cluster()
 	switch {
 	case sameCluster && snapshot.restored == v.restored:
-		// A cluster whose disks were restored has the same ID, but can be older than the snapshot.
-		// It cannot have deleted a token unless its ACLs have changed at a later index.
-		if v.ACL.Index(nil) <= snapshot.Index {
-			return 0
-		}
 		return snapshot.Index
 	case snapshot.Generation().Cluster != b.SourceCluster || snapshot.restored != b.SourceFirst:
 		return 0

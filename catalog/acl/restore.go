@@ -15,6 +15,22 @@ func (t *Table) MissingFrom(other *Table, now int64) (missing []*Token) {
 	return missing
 }
 
+// PrecedesCommonToken returns a function that reports whether a token of t is no newer than some
+// token that t and other both have from the same write. Writes above the index limit do not count.
+//
+// Local and global tokens are compared separately. A secondary datacenter that has lost writes
+// replicates the global tokens again, possibly at their former indexes, but not the local tokens.
+func (t *Table) PrecedesCommonToken(other *Table, limit uint64) func(*Token) bool {
+	newest := map[bool]uint64{} // by the field Local
+	for _, token := range t.tokens.Prefix("", nil) {
+		same := other.bySecret(token.Secret)
+		if same != nil && same.CreateIndex == token.CreateIndex && same.CreatedAt == token.CreatedAt && token.CreateIndex <= limit {
+			newest[token.Local] = max(newest[token.Local], token.CreateIndex)
+		}
+	}
+	return func(token *Token) bool { return token.CreateIndex <= newest[token.Local] }
+}
+
 // Manages reports whether a token has acl:write in a datacenter, according to the policies and
 // roles of t. Such a token is a management token, because it can give itself any other permission.
 func (t *Table) Manages(token *Token, datacenter string) bool {
