@@ -265,3 +265,21 @@ func TestCopyErrorNamesItsFile(t *testing.T) {
 		}
 	}
 }
+
+func TestArrivedIgnoresClockSteps(t *testing.T) {
+	dir := Dir(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		var step time.Duration
+		m := &Monitor{Dir: dir, Address: "second", Logger: discard, Now: func() time.Time { return time.Now().Add(step) }, HasLeader: func() bool { return true }}
+		if err := dir.storeAddress("first", nil); err != nil {
+			t.Fatal(err)
+		}
+		m.Load(time.Time{}, time.Time{})
+		m.recordAddress(t.Context())
+		time.Sleep(time.Minute)
+		step = time.Hour
+		if got := m.Arrived(); got != time.Minute {
+			t.Errorf("got %v, want a minute", got)
+		}
+	})
+}

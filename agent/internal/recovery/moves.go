@@ -81,9 +81,8 @@ func (m *Monitor) loadMoves() {
 		m.forks = forks{}
 	}
 	maps.DeleteFunc(m.forks, func(address string, _ uint64) bool { return m.former[address].IsZero() })
-	var moved bool
-	m.lastAddress, moved = m.Dir.MovedFrom(m.Address)
-	if moved {
+	m.lastAddress, m.moved = m.Dir.MovedFrom(m.Address)
+	if m.moved {
 		m.forks[m.lastAddress] = m.OpenedIndex
 	}
 }
@@ -104,11 +103,11 @@ func (m *Monitor) completedMoves() map[string]Move {
 // Arrived returns how long ago this server's data was first started at its current address, or zero
 // if the data has never moved. A start that found no leader before it ended does not count.
 func (m *Monitor) Arrived() time.Duration {
+	if m.moved { // the monotonic clock is not affected by steps
+		return max(time.Since(m.started), 1)
+	}
 	var last time.Time
 	for _, at := range m.formerAddresses() {
-		if at.IsZero() {
-			return max(time.Since(m.started), 1)
-		}
 		last = latest(last, at)
 	}
 	if last.IsZero() {
