@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -85,7 +86,7 @@ func (c *CloneCheck) ask(ctx context.Context) {
 	if err == nil {
 		err = json.Unmarshal(reply, &at)
 	}
-	if err != nil && mvcc.CodeOf(err) != mvcc.Invalid { // a server of release 0.16 finds no original
+	if err != nil && !method.Unsupported(err) { // a server of release 0.16 finds no original
 		c.Logger.Debug("cannot ask a server whether this agent is a clone", "error", err)
 		c.original.CompareAndSwap(nil, new(netip.AddrPort)) // do not delay each write
 		return

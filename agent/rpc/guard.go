@@ -5,9 +5,10 @@ import (
 	"errors"
 )
 
-// Guard decides whether a call may use one connection. r is nil for a command. A guard can ask the
-// server first, with the function call, which uses the same connection and bypasses the guard. If
-// the guard returns an error, the call fails as [Unsent].
+// Guard decides whether a call may use one connection. For a command, r has no Query, and its only
+// option is [ApplyRequest.Datacenter]. A guard can ask the server first, with the function call,
+// which uses the same connection and bypasses the guard. If the guard returns an error, the call
+// fails as [Unsent].
 type Guard func(ctx context.Context, r *QueryRequest, call func(ctx context.Context, query []byte) ([]byte, error)) error
 
 // guardedDialer returns a dialer for one connection to a server, and that connection's guard, which

@@ -26,7 +26,7 @@ func TestGuard(t *testing.T) {
 				if got, err := call(ctx, []byte("compare")); string(got) != "compare" {
 					t.Errorf("the guard's call returns %q, %v", got, err)
 				}
-				if isFirst && (r == nil || string(r.Query) != "status") {
+				if isFirst && string(r.Query) != "status" && r.Options.Datacenter != "dc2" {
 					return rejection
 				}
 				return nil
@@ -44,6 +44,9 @@ func TestGuard(t *testing.T) {
 	}
 	if err := query("status"); err != nil {
 		t.Errorf("a permitted call returns %v", err)
+	}
+	if _, err := c.Apply(t.Context(), "a", &ApplyRequest{Datacenter: "dc2", Command: []byte("write")}); err != nil || applied.Swap(0) != 1 {
+		t.Errorf("a permitted command returns %v", err)
 	}
 	c.Forget("a")
 	if _, err := c.Apply(t.Context(), "a", &ApplyRequest{Command: []byte("write")}); err != nil || applied.Load() != 1 {

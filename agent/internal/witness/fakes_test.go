@@ -27,16 +27,24 @@ type testServer struct {
 	// leader is the server itself, another server, or nil.
 	leader     atomic.Pointer[testServer]
 	last, term atomic.Uint64
-	down, old  atomic.Bool // old means that it runs release 0.16
+	down       atomic.Bool
+	old        atomic.Pointer[mvcc.Error] // the response to unknown RPCs, if it runs release 0.16
 	calls      atomic.Int32
 	progressed atomic.Pointer[chan struct{}]
 }
+
+// These are the responses of release 0.16 to an unknown RPC. A client agent gets the second one if
+// verify_server_hostname is enabled.
+var (
+	errUnknownRPC  = &mvcc.Error{Code: mvcc.Invalid, Text: "RPC 0xff needs a newer Muster"}
+	errServersOnly = &mvcc.Error{Code: mvcc.Denied, Text: "this RPC requires a server certificate (verify_server_hostname)"}
+)
 
 func newServer(n byte, cluster string, history int64) *testServer {
 	s := &testServer{self: member(n, gossip.RoleServer, cluster), history: history, started: time.Now().Add(-time.Hour)}
 	zero := func() time.Duration { return 0 }
 	s.Responder = &Responder{
-		Raft: s, Members: s, Cluster: func() string { return cluster }, Now: time.Now,
+		Raft: s, Members: s, Cluster: func() string { return cluster }, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Led: func() time.Duration { return time.Since(s.started) }, Recovered: zero, Arrived: zero,
 		Call: func(ctx context.Context, _ string, query []byte) ([]byte, error) {
 			return s.leader.Load().call(ctx, query)
@@ -58,8 +66,8 @@ func (s *testServer) call(ctx context.Context, query []byte) (body []byte, err e
 	switch s.calls.Add(1); {
 	case s.down.Load():
 		return nil, errors.New("connection refused")
-	case s.old.Load():
-		return nil, &mvcc.Error{Code: mvcc.Invalid, Text: "RPC 0xff needs a newer Muster"}
+	case s.old.Load() != nil:
+		return nil, s.old.Load()
 	}
 	err = s.Answer(ctx, nil, query[1:], func(r rpc.Reply) error {
 		body = r.Body

@@ -30,23 +30,35 @@ func writeFile(path string, value any) error {
 	return files.Replace(path, ".tmp", text, 0o600)
 }
 
-// keepSaved saves the memory after each important change, every saveInterval while it changes, and
+// record is the content of the file at [Config.Path].
+type record struct {
+	memory
+	// Waited is how long the agent has waited for its former servers. Without it, a refusal would
+	// never end at an agent that restarts more often than every maxRefusal.
+	Waited time.Duration `json:",omitempty"`
+}
+
+// keepSaved saves the record after each important change, every saveInterval while it changes, and
 // once more when ctx is done.
 func (w *Witness) keepSaved(ctx context.Context) {
-	for w.Path != "" && ctx.Err() == nil {
+	for stopping := false; w.Path != "" && !stopping; {
+		// Count the time until the next save in advance, in case the process is killed before then.
+		ahead := saveInterval
 		select {
 		case <-ctx.Done():
+			stopping, ahead = true, 0
 		case <-w.saveSoon:
 		case <-time.After(saveInterval):
 		}
 		w.mu.Lock()
-		m, unsaved := w.memory, w.unsaved
-		w.unsaved = false
+		r := record{w.memory, w.refusals.waited(ahead)}
+		changed := w.unsaved || r.Waited != w.savedWait
+		w.unsaved, w.savedWait = false, r.Waited
 		w.mu.Unlock()
-		if !unsaved {
+		if !changed {
 			continue
 		}
-		if err := writeFile(w.Path, m); err != nil {
+		if err := writeFile(w.Path, r); err != nil {
 			w.Logger.Debug("cannot save what this agent has seen of its cluster", "error", err)
 		}
 	}

@@ -69,16 +69,20 @@ func (g *guard) compare(ctx context.Context, call callFunc) error {
 }
 
 func isCall(r *rpc.QueryRequest, m method.Method) bool {
-	return r != nil && len(r.Query) > 0 && r.Query[0] == m.Number
+	return len(r.Query) > 0 && r.Query[0] == m.Number
 }
 
-// needsLeader reports whether a call writes, or reads data that must be current. r is nil for a
-// command.
+// needsLeader reports whether a call writes to the agent's own datacenter, or reads data there that
+// must be current. A server passes [method.Relay], and commands for other datacenters, on without
+// its own leader.
 func needsLeader(r *rpc.QueryRequest) bool {
-	if r == nil || isCall(r, method.Restore) {
+	if len(r.Query) == 0 { // a command
+		return r.Options.Datacenter == ""
+	}
+	if isCall(r, method.Restore) {
 		return true
 	}
-	readsData := len(r.Query) == 0 || r.Query[0] < method.First || isCall(r, method.Differences) || isCall(r, method.ListDifferences)
+	readsData := r.Query[0] < method.First || isCall(r, method.Differences) || isCall(r, method.ListDifferences)
 	return readsData && r.Options.Mode != mvcc.Stale
 }
 

@@ -31,7 +31,7 @@ const (
 	retryPause = 100 * time.Millisecond
 
 	// saveInterval is how often an agent saves its memory while its cluster keeps its leader and
-	// voters. saveTimeout is how long the last save may delay the agent's stop.
+	// voters. saveTimeout is how long a save may delay the agent's stop, or an operator's join.
 	saveInterval = time.Minute
 	saveTimeout  = time.Second
 	// maxPeriods is the number of periods with a leader that an agent remembers.

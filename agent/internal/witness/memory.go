@@ -10,15 +10,15 @@ import (
 )
 
 // memory is what a client agent has seen of its cluster. It is saved as JSON, and its times are by
-// the agent's wall clock. A memory without a cluster ID accepts all servers.
+// the agent's wall clock, except for ServerTime. A memory without a cluster ID accepts all servers.
 type memory struct {
 	Cluster string
 	// Former is the ID of the cluster from which the agent has moved to this one.
 	Former       string `json:",omitempty"`
 	Position     consensus.Position
 	Voters, Live []netip.AddrPort
-	// Seen is the time of the latest accepted statement.
-	Seen time.Time
+	// Seen is the time of the latest accepted statement. ServerTime is that time by the server's clock.
+	Seen, ServerTime time.Time
 	// Led holds the latest periods in which the cluster certainly had a leader, oldest first.
 	Led []period
 }
@@ -43,7 +43,7 @@ func (m *memory) happenedSince(s *received, age time.Duration) bool {
 }
 
 // surroundings lets [memory.judge] look beyond the statement. Both functions can be expensive, so
-// judge calls them only if the statement does not continue the agent's memory.
+// judge calls them only if a refusal is otherwise possible.
 type surroundings struct {
 	// members lists the agent's gossip pool.
 	members func() []gossip.Member
@@ -55,6 +55,10 @@ type surroundings struct {
 func (m *memory) judge(s *received, around surroundings) Reason {
 	clockWentBack := s.latest.Before(m.Seen) // the saved times then prove nothing
 	if m.Cluster == "" || m.continues(s) || clockWentBack || m.happenedSince(s, s.Joined) {
+		return ""
+	}
+	reason, onlyIfAwaited := m.suspicion(s)
+	if reason == "" {
 		return ""
 	}
 	vacant := m.vacantAddresses(s, around.members())
@@ -69,23 +73,32 @@ func (m *memory) judge(s *received, around surroundings) Reason {
 		// a cluster to which it had moved while its real servers were down.
 		return ""
 	}
+	if onlyIfAwaited && !awaited {
+		return ""
+	}
+	return reason
+}
+
+// suspicion returns the reason for a refusal that the statement itself shows, or "". The statement
+// must not continue the memory. onlyIfAwaited is true if the reason applies only while retry_join
+// names a quorum of the former servers.
+func (m *memory) suspicion(s *received) (reason Reason, onlyIfAwaited bool) {
 	switch {
 	case s.Cluster == m.Cluster:
-		// Data that has just come to a new address is a restored backup, unless retry_join still
-		// names the former servers.
-		if awaited || !m.happenedSince(s, s.Arrived) {
-			return OutdatedCopy
-		}
+		// Data that has just come to a new address is probably a restored backup.
+		return OutdatedCopy, m.happenedSince(s, s.Arrived)
 	case gossip.SameFamily(s.Cluster, m.Cluster):
 		began := period{s.earliest.Add(-s.Recovered), s.latest.Add(-s.Recovered)}
 		contains := func(p period) bool { return p.From.Before(began.From) && began.To.Before(p.To) }
-		if slices.ContainsFunc(m.Led, contains) {
-			return Rehearsal
+		// The servers' clocks must agree, because a backward step of the agent's clock moves a real
+		// recovery into a period with a leader.
+		if slices.ContainsFunc(m.Led, contains) && s.RecoveredAt.Add(-time.Second).Before(m.ServerTime) {
+			return Rehearsal, false
 		}
-	case awaited && s.Led > 0 && !m.happenedSince(s, s.Led):
-		return SecondCluster
+	case s.Led > 0 && !m.happenedSince(s, s.Led):
+		return SecondCluster, true
 	}
-	return ""
+	return "", false
 }
 
 func (m *memory) isQuorum(voters []netip.AddrPort) bool { return len(voters) > len(m.Voters)/2 }
@@ -117,7 +130,7 @@ func (m memory) with(s *received) memory {
 	if s.Position.Index >= m.Position.Index { // a follower can lag behind the previous server
 		m.Position = s.Position
 	}
-	m.Voters, m.Live, m.Seen = s.Voters, s.Live, s.earliest
+	m.Voters, m.Live, m.Seen, m.ServerTime = s.Voters, s.Live, s.earliest, s.Now
 	// Periods from after the statement are left over from before a backward step of the clock.
 	m.Led = slices.DeleteFunc(slices.Clone(m.Led), func(p period) bool { return p.To.After(s.latest) })
 	led := period{s.latest.Add(-s.Led), s.earliest}

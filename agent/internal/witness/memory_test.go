@@ -93,10 +93,12 @@ func TestJudge(t *testing.T) {
 		"the cluster before a recovery":  {statement: with(rehearsal, func(s *Statement) { s.Recovered = 0 }), joinList: both},
 		"a recovery's late statement":    {statement: with(rehearsal, func(s *Statement) { s.Recovered = after }), delay: 50 * time.Second},
 		"maybe before the period":        {statement: with(rehearsal, func(s *Statement) { s.Recovered = time.Hour }), delay: 2 * time.Minute},
+		"a rehearsal in the last second": {statement: with(rehearsal, func(s *Statement) { s.RecoveredAt = noon.Add(time.Second / 2) }), want: Rehearsal},
+		"a recovery and a clock step":    {statement: with(rehearsal, func(s *Statement) { s.RecoveredAt = noon.Add(after) })},
 		"a prepared move to new servers": {statement: rehearsal, joinList: hosts(4)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := memory{Cluster: ownCluster, Voters: former, Seen: noon, Led: []period{{noon.Add(-time.Hour), noon}}}
+			m := memory{Cluster: ownCluster, Voters: former, Seen: noon, ServerTime: noon, Led: []period{{noon.Add(-time.Hour), noon}}}
 			now := noon.Add(time.Minute + c.clock)
 			s := &received{c.statement, now.Add(-c.delay), now}
 			if s.Voters == nil {
@@ -110,6 +112,21 @@ func TestJudge(t *testing.T) {
 				t.Errorf("an agent without a memory refuses: %q", got)
 			}
 		})
+	}
+}
+
+// A cloud's API or DNS can be slow, and must not delay a move that no join list could prevent.
+func TestNoLookupWithoutASuspicion(t *testing.T) {
+	m := memory{Cluster: ownCluster, Voters: hosts(1), Seen: noon, ServerTime: noon, Led: []period{{noon.Add(-time.Hour), noon}}}
+	now := noon.Add(time.Minute)
+	for _, s := range []Statement{{Cluster: otherCluster, Led: time.Second}, {Cluster: recoveredCluster, Recovered: time.Second}} {
+		around := surroundings{func() []gossip.Member { return nil }, func() []netip.AddrPort {
+			t.Errorf("the statement %+v causes a lookup", s)
+			return nil
+		}}
+		if got := m.judge(&received{s, now, now}, around); got != "" {
+			t.Errorf("the statement %+v is refused: %s", s, got)
+		}
 	}
 }
 

@@ -16,9 +16,12 @@ import (
 // monotonic clock, so that no step of the wall clock can prolong a refusal.
 type refusals struct {
 	servers map[Server]*refused
-	// began is the time of the first refusal since the agent last accepted a statement, or zero.
-	// latest is the time of the latest refusal.
+	// began is when the wait for the former servers began, or zero if this process has refused no
+	// server since it last accepted a statement. latest is the time of the latest refusal, or of the
+	// start of this process.
 	began, latest time.Time
+	// inherited is how long earlier processes have waited. The next refusal continues their wait.
+	inherited time.Duration
 }
 
 type refused struct {
@@ -31,10 +34,22 @@ func (r *refusals) list() []Server { return slices.Collect(maps.Keys(r.servers))
 
 func (r *refusals) remaining() time.Duration { return max(maxRefusal-time.Since(r.began), 0) }
 
+// waited returns how long the agent will have waited for its former servers after the time ahead. A
+// wait is over once the agent has refused no server for maxRefusal.
+func (r *refusals) waited(ahead time.Duration) time.Duration {
+	switch {
+	case time.Since(r.latest) > maxRefusal:
+		return 0
+	case r.began.IsZero():
+		return r.inherited
+	}
+	return min(time.Since(r.began)+ahead, maxRefusal)
+}
+
 // stop ends the wait for the former servers, and reports whether the agent was waiting.
 func (r *refusals) stop() bool {
-	waiting := !r.began.IsZero()
-	r.began = time.Time{}
+	waiting := !r.began.IsZero() || r.inherited > 0
+	r.began, r.inherited = time.Time{}, 0
 	return waiting
 }
 
@@ -85,7 +100,8 @@ func (w *Witness) refuse(server Server, reason Reason) error {
 		return errNoLeader // an operator's join is about to decide
 	}
 	if all.began.IsZero() || time.Since(all.latest) > maxRefusal {
-		all.began = time.Now()
+		all.began = time.Now().Add(-all.waited(0))
+		signal(w.saveSoon)
 		signal(w.askSoon)
 	}
 	refusal, former := Refusal{self.AddrPort(), server.Gossip, reason, all.remaining()}, w.memory.Voters
@@ -98,11 +114,9 @@ func (w *Witness) refuse(server Server, reason Reason) error {
 	fits := known || len(all.servers) < maxRefused
 	if fits {
 		all.servers[server] = &refused{reason: reason, at: all.latest}
-	}
-	w.mu.Unlock()
-	if fits {
 		w.Pool.Exclude(server.ID, server.Gossip)
 	}
+	w.mu.Unlock()
 	if !known { // later, the connection may lead to a former server that has the same node ID
 		w.Disconnect(server.ID)
 	}
@@ -118,17 +132,13 @@ func (w *Witness) refuse(server Server, reason Reason) error {
 func (w *Witness) readmitAll() { w.readmit(func(*refused) bool { return true }) }
 
 func (w *Witness) readmit(which func(*refused) bool) {
-	var servers []Server
 	w.mu.Lock()
+	defer w.mu.Unlock()
 	for server, r := range w.refusals.servers {
 		if which(r) {
-			servers = append(servers, server)
 			delete(w.refusals.servers, server)
+			w.Pool.Readmit(server.Gossip)
 		}
-	}
-	w.mu.Unlock()
-	for _, server := range servers {
-		w.Pool.Readmit(server.Gossip)
 	}
 }
 

@@ -3,10 +3,10 @@ package witness
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
+	"log/slog"
 	"net/netip"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -51,8 +51,10 @@ type Responder struct {
 	// Call sends an RPC to another server of the cluster.
 	Call func(ctx context.Context, id string, query []byte) ([]byte, error)
 	// Now returns the wall-clock time.
-	Now func() time.Time
+	Now    func() time.Time
+	Logger *slog.Logger
 
+	saving   sync.Mutex                // held while the file at Path is written
 	joined   atomic.Pointer[time.Time] // by the monotonic clock
 	refusers refusers
 	// position caches the latest result of Raft.PositionAt, which reads a whole log entry.
@@ -74,15 +76,29 @@ func (s *Responder) Load() {
 // server also rejects its joins.
 func (s *Responder) Join(join func() error) error {
 	s.joined.Store(new(time.Now()))
-	record := joinRecord{s.Now()}
 	err := join()
 	if s.Path == "" {
 		return err
 	}
-	if saveErr := writeFile(s.Path, record); saveErr != nil {
-		err = errors.Join(err, fmt.Errorf("cannot save the time of the join: %w", saveErr))
+	saved := make(chan error, 1)
+	go func() { saved <- s.saveJoin() }()
+	var saveErr error
+	select {
+	case saveErr = <-saved:
+	case <-time.After(saveTimeout): // the disk hangs
+		saveErr = context.DeadlineExceeded
+	}
+	if saveErr != nil {
+		s.Logger.Warn("cannot save the time of a join; if client agents refuse this server after its restart, repeat the join", "error", saveErr)
 	}
 	return err
+}
+
+// saveJoin saves the time of the latest join.
+func (s *Responder) saveJoin() error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	return writeFile(s.Path, joinRecord{s.Now().Add(-time.Since(*s.joined.Load()))})
 }
 
 // Answer serves [method.Witness].
@@ -129,7 +145,7 @@ func (s *Responder) Stream(ctx context.Context, body []byte, closing <-chan stru
 		case err == nil:
 			r.Cluster, r.Position, comparedTerm = statement.Cluster, statement.Position, term
 			err = send(encode(statement))
-		case isUnsupported(err):
+		case method.Unsupported(err):
 			comparedTerm = term
 			err = send(nil)
 		default:
@@ -183,6 +199,7 @@ func (s *Responder) state(ctx context.Context, r Request, arrived time.Time) (St
 	} else {
 		out = Statement{
 			Cluster: cluster, Lacks: lacks, Position: s.latestPosition(), Led: s.Led(), Recovered: s.Recovered(), Arrived: s.Arrived(),
+			Now: s.Now(), RecoveredAt: self.Recovered(),
 		}
 		out.Voters, out.Live = s.addresses()
 	}
@@ -201,7 +218,7 @@ func (s *Responder) askLeader(ctx context.Context, leader string, r Request) (ou
 	if err == nil {
 		err = json.Unmarshal(reply, &out)
 	}
-	if err != nil && !isUnsupported(err) {
+	if err != nil && !method.Unsupported(err) {
 		return out, errNoLeader
 	}
 	return out, err

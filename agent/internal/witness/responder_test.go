@@ -3,6 +3,7 @@ package witness
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -37,17 +38,17 @@ func TestFollowerAsksItsLeaderOnlyIfNeeded(t *testing.T) {
 		"another cluster":       {Request{Cluster: otherCluster, Position: leader.PositionAt(12)}, true, false},
 	} {
 		got, err := follower.ask(t, c.request)
-		if relayed := leader.calls.Swap(0) > 0; err != nil || relayed != c.relayed || got.Lacks != c.lacks || got.Server.Gossip != host(2) || len(got.Voters) != 1 || len(got.Live) != 2 {
+		if relayed := leader.calls.Swap(0) > 0; err != nil || relayed != c.relayed || got.Lacks != c.lacks || got.Server.Gossip != host(2) || len(got.Voters) != 1 || len(got.Live) != 2 || got.Now.IsZero() {
 			t.Errorf("for %s, the statement is %+v, relayed: %t, error: %v", name, got, relayed, err)
 		}
 	}
 
 	ahead := Request{Cluster: ownCluster, Position: leader.PositionAt(11)}
-	leader.old.Store(true)
-	if _, err := follower.ask(t, ahead); !isUnsupported(err) {
+	leader.old.Store(errUnknownRPC)
+	if _, err := follower.ask(t, ahead); !method.Unsupported(err) {
 		t.Errorf("with a leader of the previous release, the error is %v", err)
 	}
-	leader.old.Store(false)
+	leader.old.Store(nil)
 	leader.leader.Store(follower) // each believes in the other
 	if _, err := follower.ask(t, ahead); mvcc.CodeOf(err) != mvcc.NoLeader {
 		t.Errorf("with a deposed leader, the error is %v", err)
@@ -130,6 +131,22 @@ func TestJoinIsRememberedAcrossARestart(t *testing.T) {
 			t.Errorf("after a later join at the follower, the age is %v", got.Joined)
 		}
 	})
+}
+
+func TestJoinSucceedsWithoutADisk(t *testing.T) {
+	for _, hangs := range []bool{false, true} {
+		var log strings.Builder
+		s := newServer(1, ownCluster, 1)
+		s.Path, s.Logger = filepath.Join(t.TempDir(), "unmounted", "serf", "joined.json"), slog.New(slog.NewTextHandler(&log, nil))
+		if hangs {
+			s.saving.Lock()
+			defer s.saving.Unlock()
+		}
+		err := s.Responder.Join(func() error { return nil })
+		if got, _ := s.ask(t, Request{}); err != nil || got.Joined == 0 || !strings.Contains(log.String(), "level=WARN") {
+			t.Errorf("with a hung disk: %t, the join returns %v, has the age %v, and logs %q", hangs, err, got.Joined, &log)
+		}
+	}
 }
 
 func TestRefusers(t *testing.T) {

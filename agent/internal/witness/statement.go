@@ -31,8 +31,8 @@ type Request struct {
 	Relayed bool `json:",omitempty"`
 }
 
-// Statement is what a server that has a leader says about its cluster. It is sent as JSON. It
-// contains durations instead of times, because the clocks of two hosts can differ.
+// Statement is what a server that has a leader says about its cluster. It is sent as JSON. An
+// agent never compares its times with its own clock, because the clocks of two hosts can differ.
 type Statement struct {
 	// Server is the server that the agent has called.
 	Server  Server `json:",omitzero"`
@@ -47,6 +47,9 @@ type Statement struct {
 	// the server's data came to its current address, and since an operator last ran "muster join"
 	// there. Zero means that the event has not happened, or that its time is unknown.
 	Led, Recovered, Arrived, Joined time.Duration `json:",omitempty"`
+	// Now is the server's wall-clock time. RecoveredAt is the time in the ID of a recovered cluster,
+	// which is rounded up to a whole second.
+	Now, RecoveredAt time.Time `json:",omitzero"`
 	// Elapsed is the time from the arrival of the request to this statement.
 	Elapsed time.Duration `json:",omitempty"`
 }

@@ -2,6 +2,7 @@ package witness
 
 import (
 	"errors"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,7 +19,8 @@ var (
 	staleRead   = &rpc.QueryRequest{Query: []byte{1}, Options: mvcc.ReadOptions{Mode: mvcc.Stale}}
 	defaultRead = &rpc.QueryRequest{Query: []byte{1}}
 	statusCall  = &rpc.QueryRequest{Query: method.Status.Request()}
-	write       *rpc.QueryRequest
+	write       = &rpc.QueryRequest{}
+	remoteWrite = &rpc.QueryRequest{Options: mvcc.ReadOptions{Datacenter: "dc2"}}
 )
 
 func isRefusal(err error) bool {
@@ -106,7 +108,7 @@ func TestRefusalEnds(t *testing.T) {
 func TestReturnEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, own, outdated := refusingAgent(t)
-		time.Sleep(maxRefusal / 2)
+		time.Sleep(maxRefusal/2 + updateInterval/2) // between two requests to the copy
 		a.learn(t, own)
 		if err := a.Err(); err != nil {
 			t.Error(err)
@@ -147,7 +149,7 @@ func TestGuard(t *testing.T) {
 		a.list(own, moved)
 		expect("a write to a known server beside an unknown one", a.connect(own)(write), false)
 		toMoved := a.connect(moved)
-		for name, r := range map[string]*rpc.QueryRequest{"a stale read": staleRead, "a status request": statusCall} {
+		for name, r := range map[string]*rpc.QueryRequest{"a stale read": staleRead, "a status request": statusCall, "a write to another datacenter": remoteWrite} {
 			expect(name+" without a leader", toMoved(r), true)
 		}
 		for name, r := range map[string]*rpc.QueryRequest{
@@ -188,11 +190,13 @@ func TestServersOfThePreviousRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		own, old := newServer(1, ownCluster, 1), newServer(2, otherCluster, 2)
 		a := newAgent(t, "", own, old)
-		a.learn(t, own)
-		old.old.Store(true)
-		a.list(old)
-		if err := a.connect(old)(write); err != nil || !a.MayAdopt(otherCluster) {
-			t.Errorf("a write returns %v", err)
+		for _, response := range []*mvcc.Error{errUnknownRPC, errServersOnly} {
+			a.learn(t, own)
+			old.old.Store(response)
+			a.list(old)
+			if err := a.connect(old)(write); err != nil || !a.MayAdopt(otherCluster) {
+				t.Errorf("after the response %q, a write returns %v", response, err)
+			}
 		}
 
 		a.learn(t, own)
@@ -267,6 +271,122 @@ func TestOutdatedGossipMakesNoServerKnown(t *testing.T) {
 		}
 		if err := a.connect(outdated)(write); !isRefusal(err) {
 			t.Errorf("a write to the old host returns %v", err)
+		}
+	})
+}
+
+func TestRefusalEndsDespiteRestarts(t *testing.T) {
+	for name, c := range map[string]struct {
+		uptime, want time.Duration
+		killed       bool
+	}{
+		"stopped":                {150 * time.Second, maxRefusal, false},
+		"killed":                 {150 * time.Second, maxRefusal, true}, // each run counts as three minutes
+		"killed before a minute": {20 * time.Second, 200 * time.Second, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			synctest.Test(t, func(t *testing.T) {
+				own, outdated := newServer(1, ownCluster, 1), newServer(2, ownCluster, 2)
+				a := newAgent(t, filepath.Join(dir, "witness.json"), own, outdated)
+				a.learn(t, own)
+				a.stop()
+				for began := time.Now(); ; {
+					a = newAgent(t, a.Path, own, outdated)
+					a.list(outdated)
+					if err := a.connect(outdated)(write); !isRefusal(err) || time.Since(began) > c.want {
+						if err != nil || time.Since(began) != c.want {
+							t.Errorf("after %v, a write returns %v; want the first success after %v", time.Since(began), err, c.want)
+						}
+						return
+					}
+					time.Sleep(c.uptime)
+					if c.killed {
+						a.kill(t)
+					}
+					a.stop()
+				}
+			})
+		})
+	}
+}
+
+// kill stops an agent, and undoes the save at its stop.
+func (a *testAgent) kill(t *testing.T) {
+	synctest.Wait()
+	before := readFile[record](a.Path)
+	a.stop()
+	if err := writeFile(a.Path, before); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A wait that is over must not shorten the refusal during the next outage.
+func TestSavedWaitEnds(t *testing.T) {
+	for name, end := range map[string]func(*testing.T, *testAgent, *testServer){
+		"the server returns":   func(t *testing.T, a *testAgent, own *testServer) { a.learn(t, own) },
+		"no server is refused": func(*testing.T, *testAgent, *testServer) { time.Sleep(maxRefusal + saveInterval) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := filepath.Join(t.TempDir(), "witness.json")
+			synctest.Test(t, func(t *testing.T) {
+				own, outdated := newServer(1, ownCluster, 1), newServer(2, ownCluster, 2)
+				a := newAgent(t, path, own, outdated)
+				a.learn(t, own)
+				for range 2 {
+					a.list(outdated)
+					if err := a.connect(outdated)(write); !isRefusal(err) || !strings.Contains(err.Error(), "10m0s") {
+						t.Fatalf("a write to the copy returns %v", err)
+					}
+					time.Sleep(maxRefusal / 2)
+					a.stop()
+					a = newAgent(t, path, own, outdated)
+					end(t, a, own)
+					a.kill(t)
+					a = newAgent(t, path, own, outdated)
+				}
+			})
+		})
+	}
+}
+
+// lockedPool reports a change of the excluded servers that is made without the witness's lock.
+// Another goroutine could then readmit a server before its exclusion, which nothing would end.
+type lockedPool struct {
+	agentPool
+	t *testing.T
+}
+
+func (p lockedPool) expectLock() {
+	if p.a.mu.TryLock() {
+		p.a.mu.Unlock()
+		p.t.Error("the excluded servers change without the lock")
+	}
+}
+
+func (p lockedPool) Exclude(id string, at netip.AddrPort) {
+	p.expectLock()
+	p.agentPool.Exclude(id, at)
+}
+
+func (p lockedPool) Readmit(at netip.AddrPort) {
+	p.expectLock()
+	p.agentPool.Readmit(at)
+}
+
+func TestExclusionsChangeUnderTheLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		own, outdated := newServer(1, ownCluster, 1), newServer(2, ownCluster, 2)
+		a := newAgent(t, "", own, outdated)
+		a.Pool = lockedPool{agentPool{a}, t}
+		a.learn(t, own)
+		a.list(outdated)
+		if err := a.connect(outdated)(write); !isRefusal(err) || !a.excludes(outdated) {
+			t.Fatalf("a write to the copy returns %v", err)
+		}
+		synctest.Wait()
+		if err := a.Join(func() error { return nil }); err != nil || a.excludes(outdated) {
+			t.Errorf("the join returns %v, or leaves the copy excluded", err)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package discovery_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -43,6 +44,52 @@ func TestBothSidesNameTheServerThatStandsApart(t *testing.T) {
 			t.Errorf("after the remedy: %s", body)
 		}
 	})
+}
+
+// A slow clock must not make a client agent take a real recovery for a rehearsal.
+func TestRecoveryWithASlowClock(t *testing.T) {
+	for _, slow := range []string{"s1", "c1"} {
+		t.Run(slow, func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				dir, clock := t.TempDir(), new(agenttest.Clock)
+				c := agenttest.StartCluster(t, 3, 1, agenttest.Each(func(name string) (options []agenttest.Option) {
+					if name == "s1" {
+						options = append(options, agenttest.OnDisk(dir))
+					}
+					if name == slow {
+						options = append(options, agenttest.Clocked(clock))
+					}
+					return options
+				}))
+				server, client := c.Servers[0], c.Clients[0]
+				peers := fmt.Sprintf(`[{"id": %q, "address": %q}]`, server.NodeID(), server.ServerAddr())
+				time.Sleep(3 * time.Minute)
+				stopAgents(t, client)
+				c.Net.Part([]string{"s1"}, []string{"s2", "s3"})
+				stopAgents(t, c.Servers...)
+				c.Net.Heal()
+				time.Sleep(time.Minute)
+				if err := os.WriteFile(filepath.Join(dir, "raft", "peers.json"), []byte(peers), 0o600); err != nil {
+					t.Fatal(err)
+				}
+
+				clock.Set(-2 * time.Minute)
+				server.Renew(agenttest.HCL("bootstrap_expect = 0"))
+				integration.AwaitResponse(t, server, "PUT /v1/kv/recovered", 200, "true")
+				if slow == "s1" { // after the restart, only the cluster ID has the time of the recovery
+					clock.Set(0)
+					server.Restart()
+				}
+				time.Sleep(2 * time.Minute) // the client agent's clock passes the time of its last statement
+				client.Rerun()
+				began := time.Now()
+				integration.AwaitResponse(t, client, "PUT /v1/kv/followed", 200, "true")
+				if waited := time.Since(began); waited > time.Minute {
+					t.Errorf("the client agent has followed only after %v", waited)
+				}
+			})
+		})
+	}
 }
 
 func TestTokenIsDatedByItsOwnCreation(t *testing.T) {
