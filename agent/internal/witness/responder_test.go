@@ -55,6 +55,13 @@ func TestFollowerAsksItsLeaderOnlyIfNeeded(t *testing.T) {
 	}
 }
 
+// A new leader has no cluster ID yet. Its statement would make an agent discard its memory.
+func TestNoStatementWithoutAClusterID(t *testing.T) {
+	if _, err := newServer(1, "", 1).ask(t, Request{Cluster: ownCluster}); mvcc.CodeOf(err) != mvcc.NoLeader {
+		t.Errorf("the error is %v", err)
+	}
+}
+
 func TestStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, closing, replies := newServer(1, ownCluster, 1), make(chan struct{}), make(chan Statement, 100)
