@@ -149,7 +149,7 @@ chaos:
 	go test -count=1 -run '^TestChaos' -timeout $(LIMIT_CHAOS) -v $(INTEGRATION)/cluster -chaos=$(CHAOSTIME)
 	go test -count=1 -run '^TestNetns' -timeout $(LIMIT_CHAOS) -v $(E2E) -netns
 
-## upgrade: upgrade a cluster of each release, one agent at a time, under load
+## upgrade: upgrade a cluster of the previous release, one agent at a time, under load
 upgrade:
 	go test -count=1 -run '^TestUpgrade$$' -timeout $(LIMIT_UPGRADE) -v $(E2E) -upgrade=$(UPGRADETIME)
 

@@ -1,4 +1,4 @@
-# The images accept the definitions that are common for Consul's image, and those of release 0.5.
+# The images accept the definitions that are common for Consul's image, and those of the previous release.
 
 remove() { docker rm --force --volumes agent &>/dev/null; }
 # launch ARGUMENT... replaces the container. The periodic health check would take most of the CPU.
@@ -72,7 +72,7 @@ shell_image_reaps_zombies() {
 }
 
 default_command_finds_earlier_data() {
-	launch --volume earlier:/data --volume unused:/consul/data muster:0.5
+	launch --volume earlier:/data --volume unused:/consul/data muster:previous
 	write second
 	docker network create front
 	docker network create back

@@ -1,12 +1,11 @@
-# configs/kubernetes.yaml in real pods: an update from release 0.5, a registration from a pod, a crash, and the loss of a server.
+# configs/kubernetes.yaml in real pods: an update from the previous release, a registration from a pod, a crash, and the loss of a server.
 . .ci/guest/kubernetes.sh
 
-# apply IMAGE applies the manifest, adapted to one slow node. Release 0.5 does not have the setting check_probe_cidrs.
+# apply IMAGE applies the manifest, adapted to one slow node.
 apply() {
 	kubectl create --dry-run=client --validate=false -o json -f configs/kubernetes.yaml |
 		jq --arg image "$1" '(select(.kind == "StatefulSet").spec.template.spec) |=
-			(del(.affinity) | .containers[0] |= (.image = $image | .resources.requests.cpu = "200m" |
-				if $image == "muster:0.5" then .args |= map(select(contains("check_probe_cidrs") | not)) else . end))' |
+			(del(.affinity) | .containers[0] |= (.image = $image | .resources.requests.cpu = "200m"))' |
 		kubectl apply --server-side --validate=false -f - >/dev/null
 }
 service_address() { kubectl get service "$1" -o 'jsonpath={.spec.clusterIP}'; }
@@ -24,14 +23,14 @@ cluster_works() {
 }
 
 start_kubernetes
-step "release 0.5 forms a cluster"
+step "the previous release forms a cluster"
 kubectl create namespace muster
 kubectl create secret generic muster-config --from-literal=slow.hcl="$(slow_timers)"
-apply muster:0.5
+apply muster:previous
 http=$(service_address muster-http)
 start_coredns "$(sed -n '/^consul {/,/^}/p' docs/integrations/containers.md |
 	sed "s/10.96.0.53 10.96.0.54/$(service_address muster-dns) $(service_address muster-dns-fallback)/; 1a bind 10.0.0.3")"
-await is "muster:0.5 muster:0.5 muster:0.5" ready_images
+await is "muster:previous muster:previous muster:previous" ready_images
 await is true api "$http" kv/greeting -X PUT -d hello
 
 step "a pod registers itself"

@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -23,7 +22,7 @@ import (
 )
 
 // upgradeTime is the minimum time for which TestUpgrade repeats each scenario.
-var upgradeTime = flag.Duration("upgrade", 0, "minimum duration of TestUpgrade for each release and course; each runs at least once, and 0 skips the test")
+var upgradeTime = flag.Duration("upgrade", 0, "minimum duration of TestUpgrade for each course; each runs at least once, and 0 skips the upgrade tests")
 
 // These constants keep the load light. It runs for as long as the restarts take, and must leave CPU
 // time to the clusters of parallel subtests.
@@ -39,34 +38,27 @@ const (
 // version one at a time, while clients send requests to all of them.
 type upgrade struct {
 	*trial
-	from    release
 	objects []objectSet // one for each mix of versions
 	next    string      // the binary of the other version
 	witness *witness
 	checks  map[*proctest.Agent]map[string]*api.AgentCheck // each agent's checks before the upgrade
 	told    int                                            // number of client failures already examined
 
-	// The following fields are used if the release has the etcd and ZooKeeper stores.
 	stores    map[*proctest.Agent]storePorts
 	etcd      *etcdWorkload
 	zooKeeper *zooKeeperTrial
 	znodes    []znodeSet // one for each mix of versions
 
-	// The following fields are used if the release supports log protocol version 8.
 	kubernetes kubernetesStub
 	bridges    []kubernetesBridge // one for each mix of versions, as are zoned and batches
 	zoned      []zonedService
 	batches    []concurrentWrites // only after a restore; otherwise they are part of the etcd workload
 	puts       []etcdEvent        // the acknowledged single puts of that workload, guarded by its mutex
 
-	// The following fields are used if the release supports log protocol version 9. The lists get
-	// one element for each mix of versions.
+	// These lists get one element for each mix of versions.
 	percents []percentService
 	claims   []nameClaim
-
-	// labeled is used if the release supports log protocol version 10. It gets one element for each
-	// mix of versions.
-	labeled []labeledService
+	labeled  []labeledService
 }
 
 // upgradeCourse is an order in which agents are upgraded.
@@ -75,19 +67,16 @@ type upgradeCourse struct {
 	// restored makes the cluster restore a snapshot through its log first. The etcd workload does not run
 	// then, because its model needs revisions that begin at 1.
 	restored bool
-	// repeats is set if the course is the same as another one, but without the snapshot restore.
-	// Such a course runs only for the latest release, and for releases that cannot restore through
-	// the Raft log.
-	repeats bool
-	run     func(t *testing.T, u *upgrade)
+	run      func(t *testing.T, u *upgrade)
 }
 
 // upgradeCourses lists the upgrade scenarios. After each step of a scenario, all agents must serve
 // requests.
 var upgradeCourses = []upgradeCourse{
-	{name: "servers first", run: serversFirst, repeats: true},
+	{name: "servers first", run: serversFirst},
 	{name: "clients first", run: clientsFirst},
 	{name: "after a restore", run: serversFirst, restored: true},
+	{name: "rollback", run: rollBack},
 }
 
 func serversFirst(t *testing.T, u *upgrade) {
@@ -109,48 +98,37 @@ func clientsFirst(t *testing.T, u *upgrade) {
 	u.renew(t, others[0], leader, others[1])
 }
 
-// TestUpgrade upgrades a cluster of each release, one agent at a time, under load. Only requests
-// to the restarting agent may fail, and no acknowledged write may be lost. Requests of etcd and ZooKeeper
-// clients may also fail at other agents, but their histories must be consistent.
+// rollBack upgrades all servers and a client agent, and returns them to the previous release.
+func rollBack(t *testing.T, u *upgrade) {
+	agents := append(slices.Clone(u.Servers), u.Clients[0])
+	u.renew(t, agents...)
+	u.next = u.Binary
+	u.renew(t, agents...)
+}
+
+// TestUpgrade upgrades a cluster of the previous release, one agent at a time, under load. Only
+// requests to the restarting agent may fail, and no acknowledged write may be lost. Requests of etcd
+// and ZooKeeper clients may also fail at other agents, but their histories must be consistent.
 //
 // The clusters run side by side. Requests fail at a server that is starved for a second, so only three run
 // on two CPUs.
-//
-// Each release is a subtest named after its version, and is built only if selected: -run '^TestUpgrade$/^0\.7\.0$'.
 func TestUpgrade(t *testing.T) {
 	if *upgradeTime == 0 {
 		t.Skip("it takes minutes, and builds another version: give -upgrade")
 	}
 	busy := make(chan struct{}, runtime.GOMAXPROCS(0)*3/2)
-	all := releases(t)
-	for _, from := range all {
-		t.Run(from.version, func(t *testing.T) {
-			released := from.build(t) // before any cluster runs
-			t.Parallel()
-			for _, c := range upgradeCourses {
-				if c.restored && !from.protocol8 || c.repeats && from.protocol8 && from != all[len(all)-1] {
-					continue
-				}
-				repeatUpgrade(t, c.name, busy, func(t *testing.T, seed uint64) {
-					u := startUpgrade(t, from, released, c.restored, seed)
-					c.run(t, u)
-					u.finish(t)
-				})
-			}
-			if from.version == "0.14.0" { // the last release without protocol 13
-				repeatUpgrade(t, "second restore", busy, func(t *testing.T, _ uint64) { restoreAcrossUpgrade(t, released) })
-				repeatUpgrade(t, "named ports", busy, func(t *testing.T, _ uint64) { upgradeWithNamedPorts(t, released) })
-			}
-			if from == all[len(all)-1] {
-				repeatUpgrade(t, "moves", busy, func(t *testing.T, _ uint64) { moveDuringUpgrade(t, released) })
-				repeatUpgrade(t, "large results from an old server", busy, func(t *testing.T, _ uint64) { readLargeResults(t, released, binary(t)) })
-				repeatUpgrade(t, "large results from a new server", busy, func(t *testing.T, _ uint64) { readLargeResults(t, binary(t), released) })
-			}
-			if from.protocol9 {
-				repeatUpgrade(t, "shared node", busy, func(t *testing.T, _ uint64) { upgradeSharedNode(t, released) })
-			}
+	released := previousRelease(t).build(t)
+	for _, c := range upgradeCourses {
+		repeatUpgrade(t, c.name, busy, func(t *testing.T, seed uint64) {
+			u := startUpgrade(t, released, c.restored, seed)
+			c.run(t, u)
+			u.finish(t)
 		})
 	}
+	repeatUpgrade(t, "moves", busy, func(t *testing.T, _ uint64) { moveDuringUpgrade(t, released) })
+	repeatUpgrade(t, "large results from an old server", busy, func(t *testing.T, _ uint64) { readLargeResults(t, released, binary(t)) })
+	repeatUpgrade(t, "large results from a new server", busy, func(t *testing.T, _ uint64) { readLargeResults(t, binary(t), released) })
+	repeatUpgrade(t, "shared node", busy, func(t *testing.T, _ uint64) { upgradeSharedNode(t, released) })
 }
 
 // repeatUpgrade starts a parallel subtest that calls run repeatedly for the duration of the
@@ -167,26 +145,20 @@ func repeatUpgrade(t *testing.T, name string, busy chan struct{}, run func(t *te
 }
 
 // startUpgrade starts a cluster of a released binary, and the clients that use it.
-func startUpgrade(t *testing.T, from release, released string, restored bool, seed uint64) *upgrade {
+func startUpgrade(t *testing.T, released string, restored bool, seed uint64) *upgrade {
 	t.Helper()
 	f := newCluster(t, 3, 2, "")
-	u := &upgrade{trial: &trial{Cluster: f}, from: from, next: f.Binary, checks: map[*proctest.Agent]map[string]*api.AgentCheck{}}
+	u := &upgrade{trial: &trial{Cluster: f}, next: f.Binary, checks: map[*proctest.Agent]map[string]*api.AgentCheck{}}
 	f.Binary = released
-	if from.diskFormat >= 2 {
-		f.HCL = agenttest.HolderSettings + bootstrapACLs
+	f.HCL = agenttest.HolderSettings + bootstrapACLs
+	u.stores = map[*proctest.Agent]storePorts{}
+	f.HCL += fmt.Sprintf("\nzookeeper { min_session_timeout = %q }", zktest.LockTimeout)
+	for _, v := range f.Agents() {
+		u.stores[v] = newStorePorts(t)
+		v.HCL = u.stores[v].hcl()
 	}
-	if from.stores {
-		u.stores = map[*proctest.Agent]storePorts{}
-		f.HCL += fmt.Sprintf("\nzookeeper { min_session_timeout = %q }", zktest.LockTimeout)
-		for _, v := range f.Agents() {
-			u.stores[v] = newStorePorts(t)
-			v.HCL = u.stores[v].hcl()
-		}
-	}
-	if from.protocol8 {
-		f.HCL += "\n" + inZoneA
-		u.kubernetes = startKubernetesStub(t, "127.0.0.1:0")
-	}
+	f.HCL += "\n" + inZoneA
+	u.kubernetes = startKubernetesStub(t, "127.0.0.1:0")
 	f.Start(t)
 	if restored {
 		p := u.Leader(t)
@@ -199,12 +171,8 @@ func startUpgrade(t *testing.T, from release, released string, restored bool, se
 	u.load = agenttest.StartLoad("u", seed, upgradeClients, loadTargets(u.Cluster))
 	t.Cleanup(u.load.Stop)
 	u.load.Calm() // leaves CPU time to the other clusters
-	if from.diskFormat >= 2 {
-		u.load.StartHolders(seed, 1)
-	}
-	if from.stores {
-		u.startStoreClients(t, restored)
-	}
+	u.load.StartHolders(seed, 1)
+	u.startStoreClients(t, restored)
 	u.awaitAllClients(t)
 	return u
 }
@@ -218,9 +186,8 @@ func (u *upgrade) startStoreClients(t *testing.T, restored bool) {
 	if u.zooKeeper = startZooKeeperTrial(t, zooKeeper, upgradeZooKeeperPause); restored {
 		return
 	}
-	if u.etcd = startEtcdWorkload(t, etcd, upgradeEtcdPace); u.from.protocol8 {
-		u.etcd.writers.every(2*upgradeEtcdPace, u.putConcurrently)
-	}
+	u.etcd = startEtcdWorkload(t, etcd, upgradeEtcdPace)
+	u.etcd.writers.every(2*upgradeEtcdPace, u.putConcurrently)
 }
 
 // putConcurrently sends concurrent etcd puts to one agent, which combines them into batches. The
@@ -280,9 +247,7 @@ func (u *upgrade) awaitAllClients(t *testing.T) {
 	if u.etcd != nil {
 		others = append(others, u.etcd.expectWrites(noAgent, upgradeProgress))
 	}
-	if u.from.stores {
-		others = append(others, u.zooKeeper.expectWrites(u.zooKeeper.addresses, upgradeProgress))
-	}
+	others = append(others, u.zooKeeper.expectWrites(u.zooKeeper.addresses, upgradeProgress))
 	awaitResponses(t, progressLimit, u.load, upgradeProgress, u.Agents())
 	for _, await := range others {
 		await()
@@ -318,25 +283,14 @@ func (u *upgrade) awaitChecks(t *testing.T, v *proctest.Agent) {
 func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 	t.Helper()
 	for _, v := range agents {
-		if u.from.diskFormat >= 2 {
-			u.objects = append(u.objects, createObjects(t, v, "before-"+v.Name))
-		}
-		var delay lockDelay
-		if u.from.stores {
-			u.znodes = append(u.znodes, createZnodeSet(t, v, u.stores[v], "before-"+v.Name))
-			delay = createLockDelay(t, v, "before-"+v.Name, longestLockDelay)
-		}
-		finishImport := func() {}
-		if u.from.protocol8 {
-			finishImport = u.useProtocol8(t, v, "before-"+v.Name)
-		}
-		if u.from.protocol9 {
-			u.percents = append(u.percents, createPercentService(t, v, "before-"+v.Name))
-			u.claims = append(u.claims, createNameClaim(t, v, u.kubernetes, "before-"+v.Name))
-		}
-		if u.from.protocol10 {
-			u.labeled = append(u.labeled, createLabeledService(t, v, "before-"+v.Name))
-		}
+		name := fmt.Sprint("before-", v.Name, "-", len(u.objects))
+		u.objects = append(u.objects, createObjects(t, v, name))
+		u.znodes = append(u.znodes, createZnodeSet(t, v, u.stores[v], name))
+		delay := createLockDelay(t, v, name, longestLockDelay)
+		finishImport := u.useProtocol8(t, v, name)
+		u.percents = append(u.percents, createPercentService(t, v, name))
+		u.claims = append(u.claims, createNameClaim(t, v, u.kubernetes, name))
+		u.labeled = append(u.labeled, createLabeledService(t, v, name))
 		began := time.Now()
 		u.witness.excuse(v)
 		if code := v.Stop(t, syscall.SIGTERM); code != 0 && code != 1 {
@@ -350,9 +304,7 @@ func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 		u.witness.await(t)
 		u.witness.excuse(nil)
 		u.awaitAllClients(t)
-		if u.from.stores {
-			delay.use(t, v)
-		}
+		delay.use(t, v)
 		finishImport()
 		u.nobodyElseNoticed(t, "the restart of "+v.Name, func(f agenttest.Failure) bool { return f.Agent == v.Name })
 		t.Logf("%s was restarted: %s", v.Name, time.Since(began).Round(time.Millisecond))
@@ -362,7 +314,6 @@ func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 // handOver transfers leadership to the given server.
 func (u *upgrade) handOver(t *testing.T, to *proctest.Agent) {
 	t.Helper()
-	former := u.Leader(t)
 	self, err := agentSelf(t.Context(), to)
 	if err != nil {
 		t.Fatal(err)
@@ -374,12 +325,7 @@ func (u *upgrade) handOver(t *testing.T, to *proctest.Agent) {
 		t.Fatalf("%s leads, want %s", leader.Name, to.Name)
 	}
 	u.awaitAllClients(t)
-	// Excuse a known defect: releases 0.4 to 0.6 fail a blocking query whose wait ends while the
-	// leader steps down.
-	defective := former.Binary != u.next && slices.Contains([]string{"0.4.0", "0.5.0", "0.6.0"}, u.from.version)
-	u.nobodyElseNoticed(t, "the hand-over to "+to.Name, func(f agenttest.Failure) bool {
-		return defective && f.Agent == former.Name && strings.HasPrefix(f.Text, "500 No cluster leader (GET ") && strings.Contains(f.Text, "&wait=")
-	})
+	u.nobodyElseNoticed(t, "the hand-over to "+to.Name, func(agenttest.Failure) bool { return false })
 }
 
 // nobodyElseNoticed fails the test for each request that has failed since the previous call, unless
@@ -404,13 +350,10 @@ func (u *upgrade) finish(t *testing.T) {
 		t.Error(err)
 	}
 	// Given no faults to inject, the run methods only stop the clients and check their histories.
-	if u.from.stores {
-		u.zooKeeper.run(nil, nil)
-	}
+	u.zooKeeper.run(nil, nil)
 	if u.etcd != nil {
-		if u.etcd.run(nil, nil); u.from.protocol8 {
-			u.checkPuts(t)
-		}
+		u.etcd.run(nil, nil)
+		u.checkPuts(t)
 	}
 	for _, writes := range u.batches {
 		writes.use(t, u.stores[u.Clients[0]])

@@ -30,8 +30,7 @@ func TestLargeSnapshot(t *testing.T) {
 	}
 	f, keys := newCluster(t, 1, 1, ""), 2**largeSnapshot
 	server, client := f.Servers[0], f.Clients[0]
-	all := releases(t)
-	server.Binary = all[len(all)-1].build(t)
+	server.Binary = previousRelease(t).build(t)
 	server.Start(t)
 	server.AwaitLeader(t)
 	for i := range keys {

@@ -2,8 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -86,7 +84,6 @@ func TestPackageRestarts(t *testing.T) {
 		{"failed starts", c.failedStartsRefuse},
 		{"crash loop", c.crashLoopPauses},
 		{"slow server", c.slowServerRefuses},
-		{"release 0.8", c.downgrades},
 		{"socket activation", c.usesSocketUnit},
 	} {
 		if t.Failed() || !t.Run(stage.name, stage.run) {
@@ -236,32 +233,6 @@ func (c restartsCluster) slowServerRefuses(t *testing.T) {
 	h.must(t, `sudo sh -c 'exec 3>/var/lib/muster/raft/owner; cp -p owner /var/lib/muster/raft/new; mv /var/lib/muster/raft/new /var/lib/muster/raft/owner; cat owner >&3'`)
 	c.awaitHealthy(t, h)
 	h.must(t, "sudo journalctl -u muster | grep 'closed during a slow start'")
-}
-
-func (c restartsCluster) downgrades(t *testing.T) {
-	all := releases(t)
-	old := all[slices.IndexFunc(all, func(r release) bool { return r.version == "0.8.0" })].build(t)
-	h := c.app
-	c.put(t, h.name, old, "old")
-	c.put(t, h.name, filepath.Join(filepath.Dir(old), "source/configs/muster.service"), "old.service")
-	h.must(t, `dpkg-deb --raw-extract muster.deb package
-		cp old package/usr/bin/muster; cp old.service package/usr/lib/systemd/system/muster.service
-		dpkg-deb --root-owner-group -Znone --build package old.deb`)
-	c.awaitHealthy(t, h)
-	h.must(t, "curl -sf -X PUT 127.0.0.1:8500/v1/session/destroy/$(cat session)\n"+fmt.Sprintf(takeLock, `"serfHealth"`))
-	for _, step := range []struct{ name, script, program string }{
-		{"the old package", "sudo dpkg --install old.deb; " + restartUnit, "old"},
-		{"the upgrade", "sudo dpkg --install muster.deb; " + restartUnit, "new"},
-		{"only the old binary", "sudo install old /usr/bin/muster; ! " + restartUnit, "old"}, // the next start succeeds
-		{"the second upgrade", "sudo dpkg --install muster.deb; " + restartUnit, "new"},
-	} {
-		h.must(t, step.script)
-		c.awaitHealthy(t, h)
-		h.await(t, "sudo cmp -s old /proc/$(sudo systemctl show -P MainPID muster)/exe && echo old || echo new", step.program+"\n")
-		if got := h.must(t, holdsLock); got != "true\n" {
-			t.Fatalf("after %s, the lock is lost", step.name)
-		}
-	}
 }
 
 // usesSocketUnit serves port 53 without a capability, with the manual's socket unit.

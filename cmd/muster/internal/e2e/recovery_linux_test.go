@@ -21,8 +21,8 @@ import (
 var recoveryFlag = flag.Bool("recovery", false, "run TestRecoveredPrimary")
 
 // TestRecoveredPrimary recovers the primary of two datacenters from a snapshot, with TLS and ACLs,
-// and then restarts its former servers. The former servers run release 0.7 until one of them is
-// upgraded. The client agents run this version, 0.7 and 0.6.
+// and then restarts its former servers. The former servers and one client agent run the previous
+// release.
 func TestRecoveredPrimary(t *testing.T) {
 	if !*recoveryFlag {
 		t.Skip("it takes minutes, and builds other versions: give -recovery")
@@ -46,52 +46,31 @@ func TestRecoveredPrimary(t *testing.T) {
 	}
 	f.awaitResponse(t, first, "/v1/operator/autopilot/health", "FailureTolerance:1")
 
-	quorum, upgraded := f.old.Servers[:2], f.old.Servers[2]
-	for _, s := range quorum {
+	// The former servers return. They find that a recovery has replaced their cluster, and stop. One
+	// of them has been upgraded meanwhile.
+	f.old.Servers[2].Binary = first.Binary
+	for _, s := range f.old.Servers {
 		s.Start(t)
 	}
-	for _, s := range quorum {
-		s.AwaitLeader(t)
+	for _, s := range f.old.Servers {
+		eventually(t, recoveryLimit, "a former server stops", func(context.Context) error {
+			if !strings.Contains(s.Output(), "was replaced by a recovery") {
+				return errors.New("it has not logged that")
+			}
+			return nil
+		})
 	}
-	f.awaitResponse(t, f.old.Clients[0], "/v1/operator/doctor", "server s1 stands apart")
 	f.awaitInUse(t, "beside-the-old", f.users)
 	expectDenied(t, leaked, f.users)
 
-	// Restart only the agents of this version, because only they wait for the servers of their own
-	// cluster.
-	current := f.users[:2]
-	for _, a := range slices.Concat(f.users[2:], f.recovered.Servers, current) {
+	for _, a := range slices.Concat(f.recovered.Servers, f.users) {
 		a.Kill(t)
 	}
-	for _, a := range current {
+	for _, a := range slices.Concat(f.users, f.recovered.Servers) {
 		a.Start(t)
 	}
-	eventually(t, recoveryLimit, "the client agent meets the former servers", func(context.Context) error {
-		if !strings.Contains(f.old.Clients[0].Output(), "for its own servers") {
-			return errors.New("it has not logged that")
-		}
-		return nil
-	})
-	for _, s := range f.recovered.Servers {
-		s.Start(t)
-	}
-	f.awaitInUse(t, "restarted", current)
-	expectDenied(t, leaked, current)
-
-	// Upgrade one of the former servers to this version. It must then stop, although its data has
-	// no record of its last leader.
-	for _, s := range quorum {
-		s.Kill(t)
-	}
-	upgraded.Binary = first.Binary
-	upgraded.Start(t)
-	eventually(t, recoveryLimit, "the upgraded former server stops", func(context.Context) error {
-		if !strings.Contains(upgraded.Output(), "was replaced by a recovery") {
-			return errors.New("it has not logged that")
-		}
-		return nil
-	})
-	f.awaitInUse(t, "alone", current)
+	f.awaitInUse(t, "restarted", f.users)
+	expectDenied(t, leaked, f.users)
 }
 
 const recoveryLimit = 3 * time.Minute
@@ -106,7 +85,7 @@ type recoveryFederation struct {
 
 func startRecoveryFederation(t *testing.T) *recoveryFederation {
 	ca := certstest.NewAuthority(t, "recovery")
-	f := &recoveryFederation{old: proctest.NewCluster(t, 3, 3, bootstrapACLs), recovered: proctest.NewCluster(t, 3, 0, recordedACLs)}
+	f := &recoveryFederation{old: proctest.NewCluster(t, 3, 2, bootstrapACLs), recovered: proctest.NewCluster(t, 3, 0, recordedACLs)}
 	f.old.Join = append(f.old.Join, f.recovered.Join...)
 	f.recovered.Join = f.old.Join
 	f.secondary = proctest.NewCluster(t, 1, 0, "").Servers[0]
@@ -120,11 +99,9 @@ func startRecoveryFederation(t *testing.T) *recoveryFederation {
 	for _, c := range f.old.Clients {
 		c.HCL = fmt.Sprintf(`auto_encrypt { tls = true } tls { defaults { ca_file = %q } } service { name = %q }`, ca.Cert, c.Name)
 	}
-	older := map[string][]*proctest.Agent{"0.7.0": slices.Concat(f.old.Servers, f.old.Clients[1:2]), "0.6.0": f.old.Clients[2:]}
-	for _, r := range releases(t) {
-		for _, a := range older[r.version] {
-			a.Binary = r.build(t)
-		}
+	previous := previousRelease(t).build(t)
+	for _, a := range slices.Concat(f.old.Servers, f.old.Clients[1:]) {
+		a.Binary = previous
 	}
 	f.secondary.Start(t)
 	f.old.Start(t)

@@ -16,31 +16,27 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
-// BenchmarkRegistrations compares the rate of new registrations at a client agent with that of release 0.8, which
-// wrote one at a time. strace adds 5 ms to every sync of the agent and its server.
+// BenchmarkRegistrations measures the rate of new registrations at a client agent. strace adds 5 ms
+// to every sync of the agent and its server.
 func BenchmarkRegistrations(b *testing.B) {
 	if _, err := exec.LookPath("strace"); err != nil {
 		b.Skip(err)
 	}
 	for _, clients := range []int{1, 64} {
 		b.Run(fmt.Sprint(clients, " clients"), func(b *testing.B) {
-			current, serial := startWithSlowDisks(b, proctest.Binary(b)), startWithSlowDisks(b, release{commit: "d0fd7336"}.build(b))
-			var rate, serialRate float64
+			agent := startWithSlowDisks(b)
+			var rate float64
 			for b.Loop() {
-				rate += registrationRate(b, current, clients)
-				serialRate += registrationRate(b, serial, clients)
+				rate += registrationRate(b, agent, clients)
 			}
 			b.ReportMetric(rate/float64(b.N), "registrations/s")
-			b.ReportMetric(serialRate/float64(b.N), "serial/s")
-			b.ReportMetric(rate/serialRate, "ratio")
 		})
 	}
 }
 
 // startWithSlowDisks starts a server and a client agent, and returns the latter's API.
-func startWithSlowDisks(b *testing.B, binary string) *api.Agent {
+func startWithSlowDisks(b *testing.B) *api.Agent {
 	c := proctest.NewCluster(b, 1, 1, "")
-	c.Binary = binary
 	for _, a := range c.Agents() {
 		a.Wrapper = []string{"strace", "-D", "-f", "-qq", "--seccomp-bpf", "-o", os.DevNull,
 			"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_exit=5000"}

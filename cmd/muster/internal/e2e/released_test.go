@@ -9,15 +9,10 @@ import (
 	"testing"
 )
 
-// release is a released version, from which clusters are upgraded server by server.
+// release is a released version.
 type release struct {
 	version    string
 	commit     string
-	diskFormat int
-	stores     bool // whether it has the etcd and ZooKeeper stores, bridges and traffic policies
-	protocol8  bool // whether it has what formats_protocol8_test.go creates
-	protocol9  bool // whether it has what formats_protocol9_test.go creates
-	protocol10 bool // whether it has what formats_protocol10_test.go creates
 	listsNames bool // whether it has packaging/released-names.txt
 }
 
@@ -33,18 +28,31 @@ func releases(t *testing.T) (all []release) {
 		if _, err := fmt.Sscanf(line, "%d.%d.", &major, &minor); err != nil || len(fields) != 3 {
 			t.Fatalf("packaging/releases.txt has the line %q; want a version, a date and a commit", line)
 		}
-		since := func(version ...int) bool { return slices.Compare([]int{major, minor}, version) >= 0 }
-		r := release{version: fields[0], commit: fields[2], diskFormat: 1, stores: since(0, 3), protocol8: since(0, 4), protocol9: since(0, 5), protocol10: since(0, 6)}
-		r.listsNames = since(0, 14)
-		if since(0, 2) {
-			r.diskFormat = 2
-		}
-		all = append(all, r)
+		all = append(all, release{version: fields[0], commit: fields[2], listsNames: major > 0 || minor >= 14})
 	}
 	if len(all) == 0 {
 		t.Fatal("packaging/releases.txt lists no release")
 	}
 	return all
+}
+
+// previousRelease returns the latest release, which is the only one that may run beside this
+// version.
+func previousRelease(t *testing.T) release {
+	t.Helper()
+	all := releases(t)
+	return all[len(all)-1]
+}
+
+// buildRelease returns the path of the binary of a release in packaging/releases.txt.
+func buildRelease(t *testing.T, version string) string {
+	t.Helper()
+	all := releases(t)
+	i := slices.IndexFunc(all, func(r release) bool { return r.version == version })
+	if i < 0 {
+		t.Fatalf("packaging/releases.txt does not list %s", version)
+	}
+	return all[i].build(t)
 }
 
 // build returns the path of the release's binary, which is built from the repository's history.
