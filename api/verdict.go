@@ -31,14 +31,11 @@ func (c *call) judgeOverview(o mvcc.ReadOptions, r *overviewResponse) *verdict.V
 func (d *Diagnosis) evidence() *verdict.Diagnosis {
 	out := new(verdict.Diagnosis)
 	for _, c := range d.Causes {
-		out.Causes = append(out.Causes, verdict.Cause{Severity: verdict.Level(c.Severity), Check: c.Check, Kind: c.Kind, Summary: c.Summary,
+		out.Causes = append(out.Causes, verdict.Cause{Severity: verdict.Level(c.Severity), Kind: c.Kind, Summary: c.Summary,
 			Nodes: c.Nodes, Services: c.Services, Urgent: c.Urgent, Deliberate: c.Deliberate})
 	}
 	for _, u := range d.Unchecked {
 		out.Unchecked = append(out.Unchecked, verdict.Unchecked{Reason: u.Reason})
-	}
-	if d.Verdict != nil {
-		out.Verdict = &verdict.Assessment{Began: d.Verdict.Began}
 	}
 	return out
 }

@@ -254,9 +254,6 @@ func TestErrorsWithoutAList(t *testing.T) {
 		{name: "refused", setup: func(a *fakeAgent) { a.err = syscall.ECONNREFUSED }, want: ErrAgentUnavailable, text: "refused"},
 		{name: "no servers", setup: func(a *fakeAgent) { a.status = http.StatusInternalServerError }, want: ErrAgentUnavailable},
 		{name: "silent", setup: func(a *fakeAgent) { a.hangs = true }, want: ErrAgentUnavailable, text: "agent.test", after: firstListTimeout},
-		{name: "earlier release", want: ErrAgentUnavailable, text: "0.10", setup: func(a *fakeAgent) {
-			a.shares.Instances = []InstanceShare{{ServiceID: "a", Share: 1}}
-		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -189,9 +188,6 @@ func (b *Balancer) readShares(ctx context.Context, n name, token string, index u
 	header, err := c.do(ctx, r, shares)
 	if err != nil {
 		return nil, 0, err
-	}
-	if slices.ContainsFunc(shares.Instances, func(s InstanceShare) bool { return s.Share > 0 && s.Tier == 0 }) {
-		return nil, 0, errors.New("it returns no addresses; a balancer needs Muster 0.10 or later")
 	}
 	if shares.PortName != n.portName {
 		return nil, 0, errors.New("it ignores the name of the port; named ports need Muster 0.15 or later")

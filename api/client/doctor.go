@@ -21,8 +21,7 @@ func (c *Client) DoctorExcept(ctx context.Context, kinds ...string) (*Diagnosis,
 }
 
 // RecentDiagnosis is like [Client.Doctor], but may return the result of a recent examination that
-// other callers share, which makes it suitable for polling. Agents and servers before release 0.8
-// examine the datacenter again for each call.
+// other callers share, which makes it suitable for polling.
 func (c *Client) RecentDiagnosis(ctx context.Context) (*Diagnosis, error) {
 	r := get("/v1/operator/doctor")
 	r.query = url.Values{"recent": {""}}
@@ -39,14 +38,11 @@ type Diagnosis struct {
 	Findings  []Finding
 	Unchecked []Unchecked
 	Notes     []Note `json:",omitempty"`
-	// Causes groups the findings by their cause, with the most harmful cause first. Agents and
-	// servers before release 0.7 omit it.
+	// Causes groups the findings by their cause, with the most harmful cause first.
 	Causes []FindingGroup `json:",omitempty"`
-	// Skipped is the number of omitted findings for each kind that the caller asked to skip. Agents
-	// and servers before release 0.7 skip nothing, and omit this field.
+	// Skipped is the number of omitted findings for each kind that the caller asked to skip.
 	Skipped map[string]int `json:",omitempty"`
-	// Verdict is nil if the agent or the examiner runs a release before 0.8. Those releases also do
-	// not set [FindingGroup.Urgent] or [Finding.Unsynced].
+	// Verdict says when the examination was performed.
 	Verdict *Assessment `json:",omitempty"`
 }
 
@@ -65,11 +61,9 @@ type FindingGroup struct {
 	Details      []string `json:",omitempty"`
 	Fix, Command string
 	RunOn        string `json:",omitempty"`
-	// Urgent is true unless the group is Deliberate, or [Client.Overview] already shows it. Release
-	// 0.8 sets it for only some warnings.
+	// Urgent is true unless the group is Deliberate, or [Client.Overview] already shows it.
 	Urgent bool `json:",omitempty"`
-	// Deliberate is true for a warning that can result from an intentional setting. Agents and
-	// servers before release 0.9 omit it.
+	// Deliberate is true for a warning that can result from an intentional setting.
 	Deliberate bool `json:",omitempty"`
 }
 
@@ -78,7 +72,7 @@ type Assessment struct {
 	// AgeSeconds is the time since the agents were examined.
 	AgeSeconds int
 	// Began is when the examination began. RefreshSeconds is the time after which the result may
-	// change. Both are zero in releases before 0.9.
+	// change.
 	Began          time.Time `json:",omitzero"`
 	RefreshSeconds int       `json:",omitempty"`
 	// Warnings counts the causes that are not urgent and that [Client.Overview] does not show.
@@ -93,8 +87,7 @@ type Finding struct {
 	// Severity is "error" or "warning". Check is the stable name of the diagnostic check that found
 	// the fault.
 	Severity, Check string
-	// Kind is the stable name of this type of fault, which [Client.DoctorExcept] accepts. Agents
-	// and servers before release 0.7 omit it.
+	// Kind is the stable name of this type of fault, which [Client.DoctorExcept] accepts.
 	Kind          string `json:",omitempty"`
 	Node, Service string `json:",omitempty"`
 	// Fix describes the remedy, and Command is the shell command for it.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,49 +44,25 @@ func lockFlags() string { return strconv.FormatUint(api.LockFlagValue, 10) }
 // The lock is compatible with [api.Lock], and with "muster lock", whose key is PREFIX/.lock. If the
 // key belongs to a semaphore, Acquire returns [api.ErrLockConflict].
 //
-// A key with leading slashes is locked twice, with and without the slashes. That is because those
-// other clients remove leading slashes, whereas earlier releases of this package keep them. If the
-// token may write only one of the two names, Acquire locks only that name.
+// Like those other clients, Acquire removes leading slashes from the key. [Lock.Key] is the name
+// without them.
 func (c *Client) Acquire(ctx context.Context, key, session string, value []byte) (Lock, error) {
 	if session == "" {
 		return Lock{}, fmt.Errorf("cannot lock %q: the session ID is empty", key)
 	}
-	trimmed := strings.TrimLeft(key, "/")
-	if trimmed == "" {
-		return c.acquire(ctx, key, session, value)
+	key = lockKey(key)
+	before, err := c.readKey(ctx, key)
+	if err != nil {
+		return Lock{}, err
 	}
-	before, err := c.readKey(ctx, trimmed)
 	if before != nil && before.Flags == api.SemaphoreFlagValue {
-		return Lock{}, fmt.Errorf("cannot lock %q, which belongs to a semaphore: %w", trimmed, api.ErrLockConflict)
+		return Lock{}, fmt.Errorf("cannot lock %q, which belongs to a semaphore: %w", key, api.ErrLockConflict)
 	}
-	var shared Lock
-	if err == nil {
-		shared, err = c.acquire(ctx, trimmed, session, value)
-	}
-	switch {
-	case trimmed != key && isDenied(err):
-		return c.acquire(ctx, key, session, value)
-	case trimmed == key, err != nil:
-		return shared, err
-	}
-	// Acquire the literal name second, and return its fencing token. That token is the larger of
-	// the two, so it exceeds the tokens of all former holders of either name.
-	literal, err := c.acquire(ctx, key, session, value)
-	switch {
-	case isDenied(err):
-		return shared, nil
-	case errors.Is(err, ErrLocked) && (before == nil || before.Session != session):
-		if err := c.Release(ctx, shared); err != nil {
-			return Lock{}, fmt.Errorf("cannot lock %q, and releasing %q failed: %w", key, trimmed, err)
-		}
-	}
-	return literal, err
+	return c.acquire(ctx, key, session, value)
 }
 
-func isDenied(err error) bool {
-	status, ok := errors.AsType[api.StatusError](err)
-	return ok && status.Code == http.StatusForbidden
-}
+// lockKey returns the key that [Client.Acquire] locks for a name.
+func lockKey(name string) string { return cmp.Or(strings.TrimLeft(name, "/"), name) }
 
 // readKey returns a key, or nil if it does not exist.
 func (c *Client) readKey(ctx context.Context, key string) (*api.KVPair, error) {
@@ -119,31 +96,10 @@ func (c *Client) acquire(ctx context.Context, key, session string, value []byte)
 // Restoring a snapshot changes the fencing tokens. After a restore, call [Client.Acquire] again to
 // get the new token, or destroy the session.
 func (c *Client) Release(ctx context.Context, l Lock) error {
-	if err := c.releaseTrimmed(ctx, l); err != nil {
-		return err
-	}
-	return c.release(ctx, l, l.Key)
-}
-
-// releaseTrimmed handles a lock whose key has leading slashes: it unlocks the name without the
-// slashes, which [Client.Acquire] has locked too. For other locks it does nothing.
-func (c *Client) releaseTrimmed(ctx context.Context, l Lock) error {
-	trimmed := strings.TrimLeft(l.Key, "/")
-	if trimmed == l.Key || trimmed == "" {
-		return nil
-	}
-	if err := c.release(ctx, l, trimmed); !errors.Is(err, ErrLockLost) && !isDenied(err) {
-		return err
-	}
-	return nil
-}
-
-// release unlocks key, on the condition that the lock l is still held.
-func (c *Client) release(ctx context.Context, l Lock, key string) error {
 	query := l.guard()
 	query.Set("release", l.Session)
 	query.Set("flags", lockFlags())
-	_, err := c.write(ctx, request{http.MethodPut, keyPath(key), query, nil}, ErrLockLost)
+	_, err := c.write(ctx, request{http.MethodPut, keyPath(l.Key), query, nil}, ErrLockLost)
 	return err
 }
 
@@ -151,7 +107,8 @@ func (c *Client) release(ctx context.Context, l Lock, key string) error {
 // is the lock's own key, it keeps the flags that mark it as a lock.
 func (c *Client) PutFenced(ctx context.Context, l Lock, key string, value []byte) error {
 	query := l.guard()
-	if key == l.Key || key == strings.TrimLeft(l.Key, "/") {
+	if lockKey(key) == l.Key {
+		key = l.Key
 		query.Set("flags", lockFlags())
 	}
 	_, err := c.write(ctx, request{http.MethodPut, keyPath(key), query, value}, ErrLockLost)
@@ -160,10 +117,8 @@ func (c *Client) PutFenced(ctx context.Context, l Lock, key string, value []byte
 
 // DeleteFenced deletes a key if the lock is still held, and returns [ErrLockLost] otherwise.
 func (c *Client) DeleteFenced(ctx context.Context, l Lock, key string) error {
-	if key == l.Key {
-		if err := c.releaseTrimmed(ctx, l); err != nil {
-			return err
-		}
+	if lockKey(key) == l.Key {
+		key = l.Key
 	}
 	_, err := c.write(ctx, request{http.MethodDelete, keyPath(key), l.guard(), nil}, ErrLockLost)
 	return err

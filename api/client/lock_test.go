@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -40,7 +39,7 @@ func startClient(t *testing.T) (*agenttest.Agent, *client.Client) {
 func TestLockBesideConsulsLock(t *testing.T) {
 	a, c := startClient(t)
 	ctx, earlier := t.Context(), newSession(c)
-	a.Put(t, "/v1/kv/earlier?acquire="+earlier, "") // without flags, as earlier releases write it
+	a.Put(t, "/v1/kv/earlier?acquire="+earlier, "") // without flags, as a plain HTTP client writes it
 	a.Put(t, "/v1/kv/earlier?release="+earlier, "")
 	for name, key := range map[string]string{"a/.lock": "a/.lock", "/b/.lock": "b/.lock", "//c": "c", "earlier": "earlier"} {
 		ours := must(c.Acquire(ctx, name, newSession(c), nil))
@@ -73,62 +72,6 @@ func TestLockSparesSemaphores(t *testing.T) {
 	_, err := c.Acquire(t.Context(), "jobs/.lock", newSession(c), nil)
 	expect(t, err, consul.ErrLockConflict)
 	expect(t, semaphore.Release(), nil)
-}
-
-// Earlier releases of this package lock a key with its leading slash, and may run at the same time
-// as this release. Their locks must exclude each other.
-func TestLockWithSlashExcludesEarlierReleases(t *testing.T) {
-	a, c := startClient(t)
-	ctx, earlier, session := t.Context(), newSession(c), newSession(c)
-	literal := func(verb, want string) {
-		t.Helper()
-		_, got, err := a.Do(ctx, "PUT", "/v1/kv/"+url.PathEscape("/job")+"?"+verb+"="+earlier, nil)
-		if must(got, err); strings.TrimSpace(got) != want {
-			t.Fatalf("%s by an earlier release: got %s, want %s", verb, got, want)
-		}
-	}
-	first := must(c.Acquire(ctx, "/job", session, nil)) // neither key exists yet
-	literal("acquire", "false")
-	expect(t, c.Release(ctx, client.Lock{Key: first.Key, Session: first.Session, Fence: first.Fence}), nil)
-
-	literal("acquire", "true")
-	_, err := c.Acquire(ctx, "/job", session, nil)
-	expect(t, err, client.ErrLocked)
-	literal("release", "true")
-
-	theirs := tryLock(t, c, "job")
-	_, err = c.Acquire(ctx, "/job", session, nil)
-	expect(t, err, client.ErrLocked)
-	literal("acquire", "true") // the failed attempt holds nothing
-	literal("release", "true")
-	expect(t, theirs.Unlock(), nil)
-
-	ours := must(c.Acquire(ctx, "/job", session, nil))
-	literal("acquire", "false")
-	if tryLock(t, c, "job") != nil {
-		t.Error("Consul's lock was acquired too")
-	}
-	expect(t, c.Release(ctx, ours), nil)
-	literal("acquire", "true")
-}
-
-func TestLockWithSlashNeedsPermissionForOneName(t *testing.T) {
-	const root = "11111111-2222-4333-8444-000000000001"
-	a := agenttest.Start(t, agenttest.Token(root),
-		agenttest.HCL(`acl { enabled = true default_policy = "deny" tokens { initial_management = "`+root+`" } }`))
-	admin := must(client.New(&consul.Config{Address: a.HTTP, Token: root}))
-	for name, key := range map[string]string{"literal": "/job", "trimmed": "job"} {
-		_, _, err := admin.Consul().ACL().PolicyCreate(&consul.ACLPolicy{Name: name, Rules: `key "` + key + `" { policy = "write" }`}, nil)
-		expect(t, err, nil)
-		token, _, err := admin.Consul().ACL().TokenCreate(&consul.ACLToken{Policies: []*consul.ACLLink{{Name: name}}}, nil)
-		c := must(client.New(&consul.Config{Address: a.HTTP, Token: must(token, err).SecretID}))
-		l, err := c.Acquire(t.Context(), "/job", newSession(admin), nil)
-		if err != nil || l.Key != key {
-			t.Errorf("with permission for %q: got %+v, %v", key, l, err)
-			continue
-		}
-		expect(t, c.Release(t.Context(), l), nil)
-	}
 }
 
 func TestLockNeedsASession(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 // Overview reports what needs attention in the datacenter, as "muster status" does. It works
 // without a leader. If all is true, the result includes healthy services, and its lists have higher
-// length limits. Agents before release 0.7 respond with status 404.
+// length limits.
 func (c *Client) Overview(ctx context.Context, all bool) (*Overview, error) {
 	r := get("/v1/health/overview")
 	if all {
@@ -39,8 +39,7 @@ type Overview struct {
 	// Held is the number of instances that the agent keeps in its discovery results although the
 	// servers have lost them. The other fields do not include these instances.
 	Held int
-	// Restricted is set if the token may not read all nodes and services. Limited is set if the servers are too old
-	// to report causes and changes.
+	// Restricted is set if the token may not read all nodes and services. Limited is always false.
 	Restricted, Limited bool
 	Servers, Clients    AgentCount
 	Totals              OverviewTotals
@@ -53,7 +52,6 @@ type Overview struct {
 	HistoryBegins *time.Time
 	// Removed lists the services that lost their last instance within the past hour. AbsentDrains
 	// lists the drains whose target is not in the catalog. The lengths of both lists are limited.
-	// Agents and servers before release 0.8 omit both.
 	Removed      []RemovedService
 	AbsentDrains []AbsentDrain
 	// Raw is the response, including any fields of newer releases.
@@ -69,8 +67,7 @@ type RemovedService struct {
 	// Lost is true if the last instance was removed together with its node, or while it was
 	// failing.
 	Lost bool
-	// Failed is true if the last instance was removed while it was failing. Agents and servers
-	// before release 0.9 omit it.
+	// Failed is true if the last instance was removed while it was failing.
 	Failed bool
 }
 

@@ -117,8 +117,7 @@ func (c *Client) replace(ctx context.Context, old, p *TrafficPolicy) error {
 		return c.SetTrafficPolicy(ctx, p)
 	}
 	query := cas(p.ModifyIndex)
-	// Delete WeightMeta and WeightTag only if the response showed them. An older agent omits them
-	// from its response, and the caller must not delete settings that it has not seen.
+	// Without "all", a deletion keeps WeightMeta and WeightTag.
 	if old.WeightMeta != nil || old.WeightTag != nil {
 		query.Set("all", "")
 	}
@@ -149,7 +148,7 @@ type TrafficPreview struct {
 	Notes, Warnings []string
 }
 
-// PreviewTraffic returns the effect of an edit without making it. Agents before 0.6 respond with status 404.
+// PreviewTraffic returns the effect of an edit without making it.
 func (c *Client) PreviewTraffic(ctx context.Context, service string, edit TrafficEdit) (*TrafficPreview, error) {
 	body, err := json.Marshal(edit)
 	if err != nil {
@@ -189,8 +188,7 @@ type InstanceShare struct {
 	// "unreachable".
 	Reason string
 	// Tier is 1 for the instances that get traffic, and 0 for excluded instances. Higher tiers are
-	// fallbacks for callers that cannot reach the lower tiers. Agents before release 0.10 omit
-	// Tier, Address and Port.
+	// fallbacks for callers that cannot reach the lower tiers.
 	Tier    int
 	Address string
 	Port    int

@@ -43,15 +43,13 @@ type Removal struct {
 type Diagnosis struct {
 	Causes    []Cause
 	Unchecked []Unchecked
-	// Verdict is nil if a release before 0.8 has performed the examination.
-	Verdict *Assessment
 }
 
 // Cause is a fault that an examination has found.
 type Cause struct {
-	Severity             Level
-	Check, Kind, Summary string
-	Nodes, Services      []string
+	Severity        Level
+	Kind, Summary   string
+	Nodes, Services []string
 	// Urgent is set if the fault must be listed in the verdict. That is the case unless the fault
 	// is deliberate, or the catalog's overview already shows it. Deliberate is set for a warning
 	// that an intentional setting can explain.
@@ -60,10 +58,3 @@ type Cause struct {
 
 // Unchecked describes a part of an examination that could not be performed.
 type Unchecked struct{ Reason string }
-
-// Assessment records when an examination was performed.
-type Assessment struct {
-	// Began is when the examination started. It is zero if a release before 0.9 has performed it.
-	// Those releases do not mark all warnings as urgent, so their examination counts as incomplete.
-	Began time.Time
-}

@@ -109,17 +109,6 @@ func Judge(e *Evidence) *Verdict {
 	return v
 }
 
-// Count returns the sum of [Entry.Count] over the entries of a kind. A fault that the examination
-// has found counts as one.
-func (v *Verdict) Count(kind string) (n int) {
-	for _, entry := range v.Entries {
-		if entry.Kind == kind {
-			n += max(entry.Count, 1)
-		}
-	}
-	return n
-}
-
 // Names reports whether a fault that the examination has found affects the given service.
 func (v *Verdict) Names(service string) bool { return names(v.Entries, service) }
 
@@ -138,9 +127,7 @@ func (e *Evidence) faults() (faults []Entry, accepted int) {
 		case c.Deliberate:
 			accepted++
 		case c.Kind == noLeader && !e.KnownLeader:
-		case c.Urgent, e.Diagnosis.Verdict == nil && c.Severity == Error && c.Check != "service":
-			// An examination by release 0.7 marks no fault as urgent. Treat its errors as urgent
-			// anyway, except for those about services.
+		case c.Urgent:
 			faults = append(faults, Entry{Level: c.Severity, Kind: c.Kind, Text: c.Summary, Examined: true, Nodes: c.Nodes, Services: c.Services})
 		}
 	}
@@ -214,8 +201,6 @@ func (e *Evidence) gaps(entries []Entry) []string {
 	switch d := e.Diagnosis; {
 	case d == nil:
 		gaps = append(gaps, "The servers and hosts were not examined: "+cmp.Or(e.NotExamined, "that was not requested")+".")
-	case d.Verdict == nil || d.Verdict.Began.IsZero():
-		gaps = append(gaps, `The examination is incomplete until the agent and the servers run Muster 0.9. Run "muster doctor".`)
 	default:
 		for _, u := range d.Unchecked {
 			gaps = append(gaps, "The examination is incomplete. "+u.Reason)

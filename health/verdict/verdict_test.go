@@ -29,16 +29,13 @@ func TestJudge(t *testing.T) {
 		"not examined":           {`"NotExamined": "denied"`, "", Incomplete, "All instances are available, but the hosts were not examined", "examined: denied."},
 		"partly examined":        {"", began + `, "Unchecked": [{"Reason": "Not c1."}]`, Incomplete, partial, "Not c1."},
 		"an error despite a gap": {"", causes(full) + `, "Unchecked": [{}]`, Error, "1 fault needs attention", "incomplete"},
-		"release 0.8":            {"", `"Verdict": {}`, Incomplete, partial, "Muster 0.9"},
-		"release 0.7": {"", `"Causes": [{"Severity": "error"}, {"Severity": "warning"}, {"Severity": "error", "Check": "service"}]`,
-			Error, "1 fault needs attention", "Muster 0.9"},
-		"restricted":          {`"Restricted": true`, began, Incomplete, "All visible instances are available", "token may read"},
-		"a lagging server":    {`"LastContactSeconds": 2`, began, Incomplete, partial, "last 2s"},
-		"a current server":    {`"LastContactSeconds": 1`, began, OK, well, ""},
-		"no leader":           {`"KnownLeader": false, "LastContactSeconds": 9`, causes(`{"Severity": "error", "Kind": "no-leader", "Urgent": true}`), Error, "The cluster has no leader", ""},
-		"a leader since then": {"", causes(`{"Severity": "error", "Kind": "no-leader", "Urgent": true}`), Error, "1 fault needs attention", ""},
-		"lost data":           {`"Held": 1`, began, Error, "The servers have lost data", ""},
-		"an outage":           {`"Totals": {"Down": 1, "Attention": 1}`, causes(shown), Error, "1 service is down", ""},
+		"restricted":             {`"Restricted": true`, began, Incomplete, "All visible instances are available", "token may read"},
+		"a lagging server":       {`"LastContactSeconds": 2`, began, Incomplete, partial, "last 2s"},
+		"a current server":       {`"LastContactSeconds": 1`, began, OK, well, ""},
+		"no leader":              {`"KnownLeader": false, "LastContactSeconds": 9`, causes(`{"Severity": "error", "Kind": "no-leader", "Urgent": true}`), Error, "The cluster has no leader", ""},
+		"a leader since then":    {"", causes(`{"Severity": "error", "Kind": "no-leader", "Urgent": true}`), Error, "1 fault needs attention", ""},
+		"lost data":              {`"Held": 1`, began, Error, "The servers have lost data", ""},
+		"an outage":              {`"Totals": {"Down": 1, "Attention": 1}`, causes(shown), Error, "1 service is down", ""},
 		"a named outage": {`"Totals": {"Down": 1, "Attention": 3}, "Services": [{"Name": "open", "FailOpen": true}, {"Name": "web"}, {"Available": 1}]`,
 			began, Error, "Service web is down, and 2 more need attention", ""},
 		"an outage and a start": {`"Totals": {"Down": 1, "Attention": 2}, "Services": [{"Name": "new"}, {"Name": "web"}]`,
@@ -79,12 +76,13 @@ func TestJudge(t *testing.T) {
 
 func TestCounts(t *testing.T) {
 	v := Judge(&Evidence{
-		Removed: []Removal{{Service: "retired", Lost: true}, {Service: "failed", Lost: true, Failed: true}, {Service: "wanted", Lost: true, Failed: true}},
+		KnownLeader: true,
+		Removed:     []Removal{{Service: "retired", Lost: true}, {Service: "failed", Lost: true, Failed: true}, {Service: "wanted", Lost: true, Failed: true}},
 		Diagnosis: &Diagnosis{Causes: []Cause{
 			{Kind: "service-missing", Services: []string{"wanted", "other"}, Urgent: true}, {Deliberate: true},
 		}},
 	})
-	if v.Count(ServiceLost) != 1 || v.Count("service-missing") != 1 || v.Count(ServiceDown) != 0 || v.Accepted != 1 || !v.Names("wanted") || v.Names("failed") {
+	if len(v.Entries) != 2 || v.Entries[0].Kind != ServiceLost || v.Entries[0].Count != 1 || v.Entries[1].Kind != "service-missing" || v.Accepted != 1 || !v.Names("wanted") || v.Names("failed") {
 		t.Errorf("got %+v", v)
 	}
 }

@@ -30,7 +30,9 @@ var (
 	sameID = cause{"two hosts have the same node ID, as cloned machines do",
 		"Keep the host that the cluster has been using: the original of a clone, or the new host after a move. Of two servers, that is the one with the cluster's latest data. " +
 			"Stop the other host's agent, move its data directory away, and give it its own node_name and node_id.", logCommand}
-	sameName        = cause{"two hosts have the same node name", "Give the new host its own node_name, and restart its agent.", logCommand}
+	sameName   = cause{"two hosts have the same node name", "Give the new host its own node_name, and restart its agent.", logCommand}
+	oldRelease = cause{"its release is too old to run beside the other agents",
+		"Upgrade that agent. To upgrade a whole cluster from such a release, see " + oldReleaseProcedure + ".", "muster version"}
 	otherDatacenter = cause{"the datacenter names differ", "On the agent that cannot join, correct the datacenter setting, or retry_join if it names another datacenter's servers.", logCommand}
 	otherPool       = cause{"the LAN and WAN gossip ports are confused", "Use the LAN port in retry_join, and the WAN port in retry_join_wan.", logCommand}
 	outsideCIDRs    = cause{"the address is outside serf_lan_allowed_cidrs", "Add its network to that setting on the other agents, and restart them. " + oneAtATime, logCommand}
@@ -80,7 +82,7 @@ var joinFaults = []struct {
 	kind incident.Kind
 	cause
 }{
-	{incident.SameID, sameID}, {incident.SameName, sameName}, {incident.OtherKey, otherKey}, {incident.OtherDatacenter, otherDatacenter},
+	{incident.OldRelease, oldRelease}, {incident.SameID, sameID}, {incident.SameName, sameName}, {incident.OtherKey, otherKey}, {incident.OtherDatacenter, otherDatacenter},
 	{incident.OtherHistory, otherHistory}, {incident.OtherCluster, otherCluster}, {incident.OtherPool, otherPool}, {incident.OutsideCIDRs, outsideCIDRs},
 	{incident.CloudCredentials, noCloudKey}, {incident.CloudDenied, cloudDenies}, {incident.NoInstance, noInstance}, {incident.Lookup, lookupFails},
 	{incident.Unresolved, unresolved}, {incident.NoResponse, noResponse},
@@ -119,8 +121,8 @@ func joinCause(kind incident.Kind, text string) cause {
 }
 
 // errorCauses classifies join and dial errors by substrings of their text. It is the fallback for
-// errors from libraries and from agents before 0.7, which provide nothing but text. The substrings
-// are therefore not updated when Muster's own messages change. The first matching entry applies.
+// errors that arrive as nothing but text, because they come from a library or have passed through
+// one. The first matching entry applies.
 var errorCauses = []struct {
 	signs []string
 	cause

@@ -132,20 +132,12 @@ func TestClocksAreComparedWithMostServers(t *testing.T) {
 	expect(t, "clocks", f, "warning clock a", "warning clock e")
 }
 
-func TestVersionsAreOrderedByNumber(t *testing.T) {
-	versions := []string{"0.10.0", "1.0.0", "0.9.0", "0.3 or earlier"}
-	slices.SortFunc(versions, compareVersions)
-	if want := []string{"0.3 or earlier", "0.9.0", "0.10.0", "1.0.0"}; !slices.Equal(versions, want) {
-		t.Errorf("got %q, want %q", versions, want)
-	}
-}
-
 func TestAgentsWithoutReports(t *testing.T) {
-	members := []gossip.Member{member("old", "", ""), member("silent", "", "0.4.0")}
+	members := []gossip.Member{member("old", "", "0.16.0"), member("new", "", "0.17.0")}
 	f := new(findings)
 	f.checkMembers(members, nil)
 	f.checkAgents(members, results{})
-	expect(t, "members", f, "warning member", "warning version", "unchecked agent", "unchecked agent")
+	expect(t, "members", f, "warning member", "warning version", "unchecked agent")
 }
 
 func TestManyFindingsAreCounted(t *testing.T) {

@@ -45,7 +45,7 @@ func (s *Surveyor) respond(ctx context.Context, to event) error {
 }
 
 // sendUnsolicited sends the server with the given ID a report that no survey has requested. Such a
-// report has no nonce, and servers before 0.8 discard it.
+// report has no nonce.
 func (s *Surveyor) sendUnsolicited(ctx context.Context, id string, r Report) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -107,8 +107,6 @@ func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions, e api.Examinat
 	switch code := mvcc.CodeOf(err); {
 	case err == nil, code == mvcc.Denied:
 		return out, err
-	case code == mvcc.Invalid: // the server runs an earlier release
-		return d.examineClient(ctx, f, caller, err.Error(), false), nil
 	case limited.Err() != nil:
 		return d.examineClient(ctx, f, caller, fmt.Sprintf("no server responded within %v", callTimeout), true), nil
 	}

@@ -30,35 +30,33 @@ func switchToTLS(protocol, key string) string {
 }
 
 var exposureKinds = []*kind{
-	exposure(kind{code: GossipExposure, grantsAccess: true, legacyText: "join the gossip pool", title: "Any client that can reach the gossip port can join the pool, because gossip encryption is not enforced.",
+	exposure(kind{code: GossipExposure, grantsAccess: true, title: "Any client that can reach the gossip port can join the pool, because gossip encryption is not enforced.",
 		fix: "An agent that is restarted with only a key cannot rejoin. Generate one key, and enable it in " + gossipRounds + " " + oneAtATime, command: "muster keygen"}),
-	exposure(kind{code: serverPortExposure, grantsAccess: true, legacyText: "impersonate an agent", title: "Any client that can reach the server port can impersonate an agent.",
+	exposure(kind{code: serverPortExposure, grantsAccess: true, title: "Any client that can reach the server port can impersonate an agent.",
 		fix: "Gossip encryption also closes this port. Alternatively, enable mutual TLS in " + tlsRounds, command: newCACommand}),
-	exposure(kind{code: "auto-encrypt-open", grantsAccess: true, legacyText: "(auto_encrypt.allow_tls)", title: "Any client that can reach the server port can obtain a client agent's certificate.",
+	exposure(kind{code: "auto-encrypt-open", grantsAccess: true, title: "Any client that can reach the server port can obtain a client agent's certificate.",
 		fix: aclRounds + " " + oneAtATime, command: validateCommand}),
-	exposure(kind{code: "http-open", grantsAccess: true, legacyText: "to allow only local clients", title: "Any client that can reach the HTTP port can read and change all data.",
+	exposure(kind{code: "http-open", grantsAccess: true, title: "Any client that can reach the HTTP port can read and change all data.",
 		fix: aclRounds + ` If only programs on the agent's own host use the API, set addresses.http = "127.0.0.1" instead. ` + oneAtATime, command: validateCommand}),
-	exposure(kind{code: "https-open", grantsAccess: true, legacyText: "tls.https.verify_incoming", title: "Any client that can reach the HTTPS port can read and change all data.",
+	exposure(kind{code: "https-open", grantsAccess: true, title: "Any client that can reach the HTTPS port can read and change all data.",
 		fix: aclRounds + " Alternatively, give every client a certificate, and only then set tls.https.verify_incoming = true. " + oneAtATime, command: validateCommand}),
-	exposure(kind{code: "etcd-open", grantsAccess: true, legacyText: "use the etcd store", title: "Any client that can reach the etcd port can use the etcd store.",
+	exposure(kind{code: "etcd-open", grantsAccess: true, title: "Any client that can reach the etcd port can use the etcd store.",
 		fix: aclRounds + " " + oneAtATime, command: validateCommand}),
-	exposure(kind{code: "zookeeper-open", grantsAccess: true, legacyText: "use the ZooKeeper store", title: "Any client that can reach the ZooKeeper port can use the ZooKeeper store.",
+	exposure(kind{code: "zookeeper-open", grantsAccess: true, title: "Any client that can reach the ZooKeeper port can use the ZooKeeper store.",
 		fix: aclRounds + " " + oneAtATime, command: validateCommand}),
-	exposure(kind{code: "http-plaintext", legacyText: "set ports.https", title: "Tokens and data are sent to the HTTP port in plain text.",
+	exposure(kind{code: "http-plaintext", title: "Tokens and data are sent to the HTTP port in plain text.",
 		fix: `Set ports.https and a certificate in tls.https, and restart the agent. Move the clients on other hosts to HTTPS. Only then set addresses.http = "127.0.0.1", and restart it again. ` + oneAtATime, command: validateCommand}),
-	exposure(kind{code: "etcd-plaintext", legacyText: "tls.etcd.enabled", title: "Tokens and data are sent to the etcd port in plain text.",
+	exposure(kind{code: "etcd-plaintext", title: "Tokens and data are sent to the etcd port in plain text.",
 		fix: switchToTLS("etcd", "tls.etcd.enabled"), command: validateCommand}),
-	exposure(kind{code: "zookeeper-plaintext", legacyText: "tls.zookeeper.enabled", title: "Tokens and data are sent to the ZooKeeper port in plain text.",
+	exposure(kind{code: "zookeeper-plaintext", title: "Tokens and data are sent to the ZooKeeper port in plain text.",
 		fix: switchToTLS("ZooKeeper", "tls.zookeeper.enabled"), command: validateCommand}),
-	exposure(kind{code: "xds-plaintext", legacyText: "tls.xds.enabled", title: "Tokens and data are sent to the xDS port in plain text.",
+	exposure(kind{code: "xds-plaintext", title: "Tokens and data are sent to the xDS port in plain text.",
 		fix: switchToTLS("xDS", "tls.xds.enabled"), command: validateCommand}),
 }
 
 func (f *findings) checkExposures(r Report) {
 	for _, e := range r.Exposed {
-		i := slices.IndexFunc(exposureKinds, func(k *kind) bool {
-			return k.code == e.Kind || (e.Kind == "" && strings.Contains(e.Problem+e.Fix, k.legacyText))
-		})
+		i := slices.IndexFunc(exposureKinds, func(k *kind) bool { return k.code == e.Kind })
 		if i < 0 {
 			f.skip(checkPort, "Agent %s reports an unprotected port that only a newer server can describe.", r.Node)
 			continue

@@ -101,7 +101,7 @@ func TestOnlyKindsOfFindingsCanBeSkipped(t *testing.T) {
 	}
 }
 
-func TestExposuresOfOlderAgentsGetSafeRemedies(t *testing.T) {
+func TestEveryExposureHasARemedy(t *testing.T) {
 	open := []string{"192.0.2.1:1"}
 	c := config.Config{Server: true, BindAddr: netip.IPv4Unspecified(), HTTPAddrs: open, HTTPSAddrs: open}
 	c.Etcd.Addrs, c.ZooKeeper.Addrs, c.XDS.Addrs, c.AutoEncrypt.AllowTLS = open, open, open, true
@@ -111,7 +111,6 @@ func TestExposuresOfOlderAgentsGetSafeRemedies(t *testing.T) {
 	for _, e := range append(all, c.Exposures()...) {
 		var f findings
 		want := e.Kind
-		e.Kind = ""
 		if f.checkExposures(Report{Exposed: []config.Exposure{e}}); len(f.found) != 1 || f.found[0].Kind != want {
 			t.Errorf("%+v: got %v, want %q", e, f.found, want)
 		}

@@ -19,8 +19,7 @@ type Refusal struct {
 	// join message could not be decoded, Address has no port and Member is empty.
 	Address, Member, Reason string
 	Age                     time.Duration
-	// Kind classifies Reason. It is empty if the error came from a library, or if the reporting
-	// agent is older than 0.7.
+	// Kind classifies Reason. It is empty if the error came from a library.
 	Kind incident.Kind `json:",omitempty"`
 }
 

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -39,13 +38,9 @@ type kind struct {
 	// private is set if the Detail of a [Fault] quotes a client's request. A request can name any
 	// data, so only callers with acl:write see the detail.
 	private bool
-	// grantsAccess and legacyText apply only to findings about unprotected ports.
-	//
-	// grantsAccess is set if anyone who can connect to the port gets access. legacyText is a
-	// substring that identifies this kind in the texts from agents before 0.7, which send no kind
-	// code.
+	// grantsAccess is set if the finding is about an unprotected port, and anyone who can connect to
+	// that port gets access.
 	grantsAccess bool
-	legacyText   string
 }
 
 const (
@@ -62,10 +57,6 @@ const (
 // kinds holds the declared kinds by code. It does not change after the package's initialization.
 var kinds = map[string]*kind{}
 
-// retiredKinds lists the kind codes that only earlier releases report. "muster doctor -skip" still
-// accepts them. Add a code here when its kind is removed, or existing scripts would fail.
-var retiredKinds = []string{"selection-empty", "service-flaps"}
-
 func declare(k kind) *kind {
 	if kinds[k.code] != nil {
 		panic("the kind " + k.code + " is declared twice")
@@ -81,7 +72,7 @@ func declare(k kind) *kind {
 // unknown, or if its kind produces only notes.
 func checkKinds(codes []string) error {
 	for _, code := range codes {
-		if k := kinds[code]; (k == nil || k.severity == remark) && !slices.Contains(retiredKinds, code) {
+		if k := kinds[code]; k == nil || k.severity == remark {
 			return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(`cannot skip %.64q: it is not a kind of finding; "muster doctor" prints the kind below each remedy`, code)}
 		}
 	}

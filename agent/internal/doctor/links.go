@@ -16,8 +16,7 @@ type Link struct {
 	Gossip gossip.PathFault `json:",omitempty"`
 	// RPC is the error from opening a new connection to the member's server port, or empty.
 	RPC string `json:",omitempty"`
-	// Dial classifies the error in RPC. It is empty if the error has no known type, or if the
-	// reporting agent is older than 0.6.
+	// Dial classifies the error in RPC. It is empty if the error has no known type.
 	Dial dialFault `json:",omitempty"`
 }
 

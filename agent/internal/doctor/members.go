@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,10 +19,8 @@ func (f *findings) checkMembers(members []gossip.Member, tested paths) {
 	f.checkBootstrap(members)
 	byVersion := map[string][]string{}
 	for _, m := range members {
-		switch {
-		case !f.sees(acl.Node, m.Name):
-		case m.Status == gossip.Alive:
-			v := cmp.Or(m.Tags[version.Tag], "0.3 or earlier")
+		if f.sees(acl.Node, m.Name) && m.Status == gossip.Alive {
+			v := m.Tags[version.Tag]
 			byVersion[v] = append(byVersion[v], m.Name)
 		}
 	}
@@ -31,22 +28,12 @@ func (f *findings) checkMembers(members []gossip.Member, tested paths) {
 		return
 	}
 	var groups []string
-	for _, v := range slices.SortedFunc(maps.Keys(byVersion), compareVersions) {
+	for _, v := range slices.SortedFunc(maps.Keys(byVersion), version.Compare) {
 		groups = append(groups, v+" on "+nameList(byVersion[v]))
 	}
 	f.add(api.Finding{Kind: kindVersionsDiffer.code,
 		Summary: "The agents run different versions: " + strings.Join(groups, "; ") + ".",
 		Fix:     "Finish the upgrade, servers first: see " + upgradeProcedure + ". List the agents with their versions.", Command: "muster members -detailed"})
-}
-
-// compareVersions orders versions by their numbers, so that 0.10 follows 0.9.
-func compareVersions(a, b string) int {
-	numbers := func(v string) []int {
-		n := make([]int, 3)
-		_, _ = fmt.Sscanf(v, "%d.%d.%d", &n[0], &n[1], &n[2]) // missing numbers stay zero
-		return n
-	}
-	return cmp.Or(slices.Compare(numbers(a), numbers(b)), cmp.Compare(a, b))
 }
 
 func (f *findings) checkBootstrap(members []gossip.Member) {

@@ -17,6 +17,7 @@ const (
 	twoClustersProcedure  = "docs/operations/recovery.md#two-clusters"
 	formerServerProcedure = "docs/operations/recovery.md#former-servers-after-a-recovery"
 	refusalProcedure      = "docs/operations/recovery.md#client-agents-that-refuse-a-server"
+	oldReleaseProcedure   = "docs/operations/upgrading.md#upgrading-from-an-older-release"
 	upgradeProcedure      = "docs/operations/upgrading.md#rolling-upgrade"
 )
 

@@ -14,7 +14,6 @@ import (
 	"github.com/muster-sd/muster/agent/internal/sharednode"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/agent/version"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
@@ -54,8 +53,7 @@ type Report struct {
 	// AuditFault is the reason why audit records are being lost, or empty.
 	AuditFault string `json:",omitempty"`
 
-	// Links lists the broken links from this agent to other members. Agents before 0.5 send neither
-	// this field nor any of the following ones.
+	// Links lists the broken links from this agent to other members.
 	Links    []Link    `json:",omitempty"`
 	Faults   []Fault   `json:",omitempty"`
 	Refusals []Refusal `json:",omitempty"`
@@ -63,14 +61,13 @@ type Report struct {
 	// contact with.
 	OtherClusters []gossip.Relative `json:",omitempty"`
 	// Moved is set if this client agent has moved from one cluster to another within
-	// newClusterWindow. Agents before 0.9 never set it.
+	// newClusterWindow.
 	Moved bool `json:",omitempty"`
 	// OmittedFaults is the number of errors and warnings that did not fit into Faults.
 	OmittedFaults int `json:",omitempty"`
 	// JoinError is the reason why the agent is not part of a cluster.
 	JoinError string `json:",omitempty"`
-	// JoinFault classifies JoinError. It is empty if the error came from a library, or if the agent
-	// is older than 0.7.
+	// JoinFault classifies JoinError. It is empty if the error came from a library.
 	JoinFault incident.Kind `json:",omitempty"`
 	// Settings holds the agent's values of the settings that should be the same on all agents, by
 	// name.
@@ -88,22 +85,19 @@ type Report struct {
 	// maxRejected instances, and SharedOwnCount is its full length.
 	Shared         sharednode.Problems `json:",omitzero"`
 	SharedOwnCount int                 `json:",omitempty"`
-	// Cache describes a client agent's discovery cache. It is zero on servers, and on agents before
-	// 0.6.
+	// Cache describes a client agent's discovery cache. It is zero on servers.
 	Cache CacheReport `json:",omitzero"`
 	// Missed holds the services and tags for which the agent's clients may recently have found no
-	// instance. Agents before 0.8 leave it empty.
+	// instance.
 	Missed missAges `json:",omitempty"`
-	// MissedTags is set if Missed also covers lookups of tags, as it does since 0.9. Only servers
-	// of release 0.9 read this field.
+	// MissedTags is always set, because Missed also covers lookups of tags.
 	MissedTags bool `json:",omitempty"`
 	// OnlyPassing and Removals are set only in the periodic reports that agents send without a
-	// survey, since 0.9. OnlyPassing is a client agent's dns_config.only_passing. Removals is a
+	// survey. OnlyPassing is a client agent's dns_config.only_passing. Removals is a
 	// server's list of the services and tags that have lost their last instance.
 	OnlyPassing bool               `json:",omitempty"`
 	Removals    []overview.Removal `json:",omitempty"`
-	// Unfinished is set if the probes of the agent's files or operating system timed out. Agents
-	// before 0.8 never set it.
+	// Unfinished is set if the probes of the agent's files or operating system timed out.
 	Unfinished bool `json:",omitempty"`
 }
 
@@ -164,7 +158,7 @@ func mostUrgent(faults []Fault) []Fault {
 // checkAgents reports the faults of all live members.
 func (f *findings) checkAgents(members []gossip.Member, s results) {
 	var (
-		old, silent   []string
+		silent        []string
 		visible       []Report
 		refusals      []Refusal
 		serverOffsets []time.Duration
@@ -181,17 +175,10 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 		case ok:
 			f.checkReport(r.Report)
 			f.checkClock(r, serverOffsets)
-			if visible, refusals = append(visible, r.Report), append(refusals, r.Refusals...); r.Settings == nil {
-				old = append(old, m.Name)
-			}
-		case m.Tags[version.Tag] == "":
-			old = append(old, m.Name)
+			visible, refusals = append(visible, r.Report), append(refusals, r.Refusals...)
 		default:
 			silent = append(silent, m.Name)
 		}
-	}
-	if len(old) > 0 {
-		f.skip(checkAgent, "These agents run a version before 0.5, and were examined only in part: %s.", nameList(old))
 	}
 	f.skipUnfinished(visible)
 	f.checkSettings(visible)
@@ -211,13 +198,10 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 // skipUnfinished records as not examined the agents that could not finish their tests of tokens,
 // files or the operating system.
 func (f *findings) skipUnfinished(reports []Report) {
-	var tokens, limited, hosts []string
+	var tokens, hosts []string
 	for _, r := range reports {
 		if r.Tokens.Untested {
 			tokens = append(tokens, r.Node)
-		}
-		if r.Tokens.TooMany {
-			limited = append(limited, r.Node)
 		}
 		if r.Unfinished {
 			hosts = append(hosts, r.Node)
@@ -225,9 +209,6 @@ func (f *findings) skipUnfinished(reports []Report) {
 	}
 	if len(tokens) > 0 {
 		f.skip(checkToken, "Not all tokens were tested on %s within %v.", nameList(tokens), linkTimeout)
-	}
-	if len(limited) > 0 {
-		f.skipForNow(checkToken, "Agents before 0.9 test only their first 64 tokens: %s.", nameList(limited))
 	}
 	if len(hosts) > 0 {
 		f.skip(checkAgent, "The files or the system of %s could not be examined within %v.", nameList(hosts), linkTimeout)
@@ -293,7 +274,7 @@ func (f *findings) checkReport(r Report) {
 		out := api.Finding{Severity: severity, Kind: kindDataMemory.code, Node: r.Node,
 			Summary: fmt.Sprintf("The data on server %s takes %d bytes, and new KV, etcd and ZooKeeper data is refused from %d.", r.Node, r.DataBytes, r.DataLimit),
 			Fix:     moreMemoryFix, Command: "muster kv delete -recurse PREFIX"}
-		if len(r.Stores) > 0 { // servers before 0.5 report none
+		if len(r.Stores) > 0 {
 			out.Fix, out.Command = fmt.Sprintf("%s The largest parts: %v.", moreMemoryFix, r.Stores), r.Stores[0].Command
 		}
 		f.add(out)

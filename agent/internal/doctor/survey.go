@@ -19,7 +19,6 @@ import (
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/agent/version"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -290,7 +289,7 @@ func (s *Surveyor) newCollection() *collection {
 		started: time.Now(), shareFor: surveyAge(s.Members.Live()), diagnoses: map[string]*sharedDiagnosis{},
 	}
 	for _, m := range c.members {
-		if m.Status == gossip.Alive && m.Tags[version.Tag] != "" {
+		if m.Status == gossip.Alive {
 			c.missing[m.Name] = true
 		}
 	}
@@ -313,9 +312,6 @@ func (s *Surveyor) collect(ctx context.Context) results {
 // runSurvey runs the survey c until all live members have reported, or until probeTimeout.
 // Meanwhile it sends gossip probes to the members that have failed, have left or are late. It
 // closes c.done at the end.
-//
-// It does not wait for agents whose release is too old to send a report. Those agents lack the
-// gossip tag with Muster's version.
 func (s *Surveyor) runSurvey(ctx context.Context, c *collection) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

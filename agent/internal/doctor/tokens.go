@@ -22,9 +22,8 @@ type TokenFaults struct {
 	AgentInvalid, DNSInvalid bool `json:",omitempty"`
 	// DNSBlind is set if the DNS token lacks the permissions to read any instance.
 	DNSBlind bool `json:",omitempty"`
-	// Untested is set if a token could not be resolved in time. TooMany is set only by agents
-	// before 0.9, if they have more than the 64 tokens that they test.
-	Untested, TooMany bool `json:",omitempty"`
+	// Untested is set if a token could not be resolved in time.
+	Untested bool `json:",omitempty"`
 }
 
 // resolve returns the permissions of a token, or sets invalid if the servers reject the token. If
@@ -72,7 +71,7 @@ func lacks(caller *acl.Asker, r acl.Resource, name string, want acl.Access) bool
 }
 
 // probeTokens tests the agent, DNS and default tokens, and the tokens of the agent's services. It
-// stores in out the problems that release 0.4 already reported, and returns the others as faults.
+// stores in out the problems that [TokenFaults] has a field for, and returns the others as faults.
 func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fault) {
 	if p.Tokens == nil {
 		return nil

@@ -61,13 +61,6 @@ func TestDeletedTokenNeverPassesForValid(t *testing.T) {
 	}
 }
 
-func TestManyTokensAreOnlyANoteOfTheDoctor(t *testing.T) {
-	f := new(findings)
-	if f.skipUnfinished([]Report{{Node: "a", Tokens: TokenFaults{TooMany: true}}}); len(f.unchecked) != 0 || len(f.notes) != 1 {
-		t.Errorf("got the gaps %v and the notes %v", f.unchecked, f.notes)
-	}
-}
-
 func TestUntestedBackupTokenIsNoPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		own, err := tokens.New(tokens.Config{})

@@ -153,12 +153,3 @@ func TestUnfinishedProbesAreNamedAsNotExamined(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
-
-func TestRetiredKinds(t *testing.T) {
-	must(t, checkKinds([]string{"selection-empty", "service-flaps"}))
-	f := new(findings)
-	f.checkFaults(Report{Node: "old", Faults: []Fault{{Kind: "selection-empty", Detail: "a filter"}}})
-	if d := f.diagnosis(); len(d.Findings)+len(d.Unchecked)+len(d.Notes) > 0 {
-		t.Errorf("the report of an earlier release gives %+v", d)
-	}
-}

@@ -109,10 +109,6 @@ func askTwins(ctx context.Context, own string, addresses []string, status Addres
 // checkTwins queries this server's former addresses, and the members that gossip has seen with the
 // same node ID. It returns a [CopyError] if one of those processes should run instead of this
 // server; see [Monitor.isCopyOf] and [Monitor.isOutdatedBy].
-//
-// Processes of earlier releases report less about themselves. Release 0.9 does not report its
-// uptime, so it can stop only a copy that has had no leader. Release 0.10 does not report the log
-// index at which its data moved, so it cannot stop an old host.
 func (m *Monitor) checkTwins(ctx context.Context) *CopyError {
 	former := m.formerAddresses()
 	addresses := slices.AppendSeq(m.Pool.Twins(), maps.Keys(former))

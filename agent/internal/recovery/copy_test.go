@@ -34,7 +34,6 @@ func TestFindOriginalAtTheStart(t *testing.T) {
 		stops    bool
 	}{
 		"a copy":                   {"old", map[string]Status{"old": {Account: &Account{Address: "old"}}}, true},
-		"a copy of release 0.9":    {"old", map[string]Status{"old": {}}, true},
 		"a move":                   {"old", nil, false},
 		"the original":             {"new", map[string]Status{"old": {}, "new": {}}, false},
 		"no record":                {"", map[string]Status{"": {}, "old": {}}, false},
@@ -129,7 +128,7 @@ func TestMonitorStopsOnlyOutdatedData(t *testing.T) {
 		"an original that started earlier": {recorded: "old", moves: moved("old", 100, -time.Second), meet: time.Minute, own: 105, other: 900},
 		"a twin without a leader":          {recorded: "old", moves: hourAgo, own: 105, other: 900, leaderless: true},
 		"a twin from another address":      {recorded: "old", moves: moved("first", 100, time.Hour), own: 105, other: 900},
-		"a twin of release 0.10":           {recorded: "old", own: 105, other: 900},
+		"a twin that has not moved":        {recorded: "old", own: 105, other: 900},
 		"no record of the address":         {moves: hourAgo, own: 105, other: 900},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -7,46 +7,32 @@ import { Cards, Links, Problem, Status } from './parts.js';
 import { count } from './words.js';
 
 // interval returns the milliseconds between requests for the doctor's report. Servers reuse a
-// recent report for all callers, and say in shared when it may change. Servers before 0.8 instead
-// contact every agent for each request, so the UI then waits one second per node, and at least 30
-// seconds.
-const interval = (shared, nodes) => 1000 * (shared ? shared.RefreshSeconds || 30 : Math.max(30, nodes));
+// recent report for all callers, and say in shared when it may change.
+const interval = (shared) => 1000 * (shared?.RefreshSeconds || 30);
 
 // useDoctor returns the doctor's latest report, and a function that requests a new one. No report
-// is available for a past point in time, without operator:read, or from an agent that lacks the
-// endpoint. If wanted is false, useDoctor sends no request.
-export function useDoctor(nodes = 0, wanted = true) {
+// is available for a past point in time, or without operator:read. If wanted is false, useDoctor
+// sends no request.
+export function useDoctor(wanted = true) {
   const { at } = useHeard(moment);
   const [round, set] = useState({ fresh: false });
   const path = '/v1/operator/doctor';
   const { value, error, version, received } = useRead(wanted && !at && path, round,
     async (signal) => ({ ...await read(round.fresh ? path : `${path}?recent`, { signal }), received: Date.now() }));
-  const offered = wanted && !at && error?.status !== 403 && error?.status !== 404;
+  const offered = wanted && !at && error?.status !== 403;
   const pending = version !== round;
   useEffect(() => {
     if (!offered || pending) return undefined;
-    const timer = setTimeout(() => set({ fresh: false }), interval(round.fresh && value?.Verdict ? { RefreshSeconds: 1 } : value?.Verdict, nodes));
+    const timer = setTimeout(() => set({ fresh: false }), interval(round.fresh && value?.Verdict ? { RefreshSeconds: 1 } : value?.Verdict));
     return () => clearTimeout(timer);
-  }, [offered, pending, round, nodes > 0]);
+  }, [offered, pending, round]);
   const busy = pending && (round.fresh || !version);
   const examined = value && new Date(received - 1000 * (value.Verdict?.AgeSeconds || 0)).toISOString();
   return { value, error, offered, busy, examined, received, refresh: () => !busy && set({ fresh: true }) };
 }
 
-// causesOf returns the findings, grouped by cause. Older agents do not group them, so their
-// findings are grouped by check and severity.
-export function causesOf({ value, offered }) {
-  if (!offered || !value) return [];
-  if (value.Causes) return value.Causes;
-  const groups = new Map();
-  for (const f of value.Findings) {
-    const key = `${f.Severity} ${f.Check}`;
-    if (!groups.has(key)) groups.set(key, []);
-    groups.get(key).push(f);
-  }
-  const names = (findings, field) => [...new Set(findings.map((f) => f[field]).filter(Boolean))];
-  return [...groups.values()].map((all) => ({ ...all[0], Nodes: names(all, 'Node'), Services: names(all, 'Service'), similar: all.slice(1) }));
-}
+// causesOf returns the findings, grouped by cause.
+export const causesOf = ({ value, offered }) => (offered && value?.Causes) || [];
 
 const Remedy = ({ of: f }) => html`${f.Details?.map((text) => html`<p class="quiet">${text}</p>`)}<p>${f.Fix}</p>
   ${f.Command && html`${f.RunOn && html`<p>Run on <b>${f.RunOn}</b>:</p>`}<pre class="command">${f.Command}</pre>`}`;
@@ -56,8 +42,7 @@ export const Finding = ({ of: f }) => html`<li class="finding">
   <div class="under">
     ${f.Nodes?.length > 0 ? html`<p class="quiet">On <${Links} view="nodes" names=${f.Nodes} /></p>`
     : f.Services?.length > 0 && html`<p class="quiet">Affects <${Links} view="services" names=${f.Services} /></p>`}
-    <${Remedy} of=${f} />
-    ${f.similar?.length > 0 && html`<details><summary>${count(f.similar.length, `more ${f.Check} finding`)}</summary>${f.similar.map((s) => html`<p><b>${s.Summary}</b></p><${Remedy} of=${s} />`)}</details>`}</div></li>`;
+    <${Remedy} of=${f} /></div></li>`;
 
 // Findings lists the given findings, and the checks that could not run.
 export function Findings({ doctor: { value, error, offered, busy, refresh }, findings }) {

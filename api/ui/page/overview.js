@@ -19,7 +19,7 @@ const isQuorumLoss = (f) => f.Check === 'quorum' && f.Severity === 'error';
 
 // isInReport reports whether a finding of the doctor is about a service's health. The overview's
 // own report has newer data on that.
-const isInReport = (f) => (f.Kind ? ['service-down', 'service-degraded', 'service-fail-open'].includes(f.Kind) : f.Check === 'service');
+const isInReport = (f) => ['service-down', 'service-degraded', 'service-fail-open'].includes(f.Kind);
 
 const of = (part, whole) => `${part.toLocaleString('en')} of ${whole.toLocaleString('en')}`;
 
@@ -75,12 +75,11 @@ export function Overview() {
   const { value, error } = live;
   const { at } = useHeard(moment);
   const leaderless = !useHeard(connection).leader && !at;
-  const doctor = useDoctor(value?.Totals.Nodes);
+  const doctor = useDoctor();
   const report = value?.Totals.Nodes > 0 && value;
   const verdict = useVerdict(live, doctor);
-  const findings = causesOf(doctor).filter((f) => f.Urgent || !(report && !report.Limited && !error && isInReport(f)));
-  const isFault = (f) => (doctor.value.Verdict ? f.Urgent : f.Severity === 'error' && !isInReport(f)); // agents before 0.8 do not mark urgent findings, so use the errors
-  const faults = findings.filter(isFault).sort((a, b) => isQuorumLoss(b) - isQuorumLoss(a));
+  const findings = causesOf(doctor).filter((f) => f.Urgent || !(report && !error && isInReport(f)));
+  const faults = findings.filter((f) => f.Urgent).sort((a, b) => isQuorumLoss(b) - isQuorumLoss(a));
   const removed = (report?.Removed || []).filter((s) => !faults.some((f) => f.Services?.includes(s.Service)));
   return html`<header class="head"><a class="back" href=${link('services')}>All services</a>
       <${Headline} leaderless=${leaderless} report=${!error && report} verdict=${verdict} />
@@ -88,9 +87,9 @@ export function Overview() {
     <${Problem} error=${error} />
     ${report && (leaderless || error) && html`<p class="problem" role="status">This is the last known state. Later failures and recoveries are missing.</p>`}
     <${Cards} title="Faults" cards=${faults.map((f) => html`<${Finding} of=${f} />`)} />
-    ${report && (report.Limited ? html`<${Services} report=${report} />` : html`<${Causes} report=${report} /><${Absent} removed=${removed} drains=${report.AbsentDrains} />`)}
-    <${Findings} doctor=${doctor} findings=${findings.filter((f) => !isFault(f))} />
-    ${report && !report.Limited && html`<${Changes} report=${report} />`}
+    ${report && html`<${Causes} report=${report} /><${Absent} removed=${removed} drains=${report.AbsentDrains} />`}
+    <${Findings} doctor=${doctor} findings=${findings.filter((f) => !f.Urgent)} />
+    ${report && html`<${Changes} report=${report} />`}
     <${Notes} doctor=${doctor} />`;
 }
 
@@ -126,15 +125,3 @@ function Changes({ report }) {
 const Change = ({ of: c }) => html`<li class="entry change"><${Status} is=${icons[c.Severity] || c.Severity} quiet />
   <span>${c.Service ? html`<a href=${link('services', c.Service)}>${serviceLabel(c.Service)}</a>: ${c.Text}` : c.Node && c.Count === 1 ? html`<a href=${link('nodes', c.Node)}>${capital(c.Text)}</a>` : capital(c.Text)}</span>
   <span class="quiet"><${When} time=${c.Time} /></span></li>`;
-
-// Services lists the failing services. It is shown instead of the causes and recent changes, which
-// servers before 0.7 do not report.
-function Services({ report }) {
-  const failing = report.Services.filter((s) => s.Available < s.Total || s.Warning > 0);
-  const more = report.Totals.Attention - failing.length;
-  return html`<p class="quiet">Causes and recent changes require servers of version 0.7 or later. Select a service to see why its instances fail.</p>
-    <${Cards} title="Services that need attention" cards=${failing.map((s) => html`<li key=${s.Name}>
-      <${Status} is=${s.Available === 0 && !s.FailOpen ? 'critical' : 'warning'} quiet /> <a href=${link('services', s.Name)}>${serviceLabel(s.Name)}</a>
-      <span class="quiet"> ${[`${of(s.Available, s.Total)} available`, s.Drained && `${s.Drained} drained`, s.Warning && `${s.Warning} with warnings`, s.FailOpen && 'failing open'].filter(Boolean).join(', ')}</span></li>`)} />
-    ${more > 0 && html`<p class="quiet">and ${count(more, 'more service')}</p>`}`;
-}

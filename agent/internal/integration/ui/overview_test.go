@@ -12,14 +12,10 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// ungroupedReport is a doctor report in the format of release 0.6, which does not group findings by
-// cause.
-var ungroupedReport = fmt.Sprintf(`{"Datacenter": "dc1", "Findings": [
-	{"Severity": "error", "Check": "certificate", "Node": %[1]q, "Summary": %[1]q, "Fix": %[1]q, "Command": %[1]q},
-	{"Severity": "error", "Check": "quorum", "Summary": "No leader.", "Fix": "Start a server.", "Command": "muster members"},
-	{"Severity": "error", "Check": "service", "Service": "zero", "Summary": "zero is down.", "Fix": "Repair it.", "Command": "muster why zero"},
-	{"Severity": "warning", "Check": "port", "Node": "a", "Summary": "A port is open on a.", "Fix": "Close it."},
-	{"Severity": "warning", "Check": "port", "Node": "b", "Summary": "A port is open on b.", "Fix": "Close it."},
+// urgentReport is a doctor report with urgent faults, notes and a check that could not run.
+var urgentReport = fmt.Sprintf(`{"Datacenter": "dc1", "Findings": [{}], "Causes": [
+	{"Severity": "error", "Check": "certificate", "Urgent": true, "Nodes": [%[1]q], "Summary": %[1]q, "Fix": %[1]q, "Command": %[1]q},
+	{"Severity": "error", "Check": "quorum", "Urgent": true, "Summary": "No leader.", "Fix": "Start a server.", "Command": "muster members"},
 	{"Severity": "warning", "Check": "version", "Summary": "Versions differ.", "Fix": "Upgrade.", "RunOn": "server-2", "Command": "muster members"}],
 	"Notes": [{"Check": "node", "Text": "a has no agent."}, {"Check": "backup", "Text": "No backups are scheduled."}, {"Check": "node", "Text": "b has no agent."}],
 	"Unchecked": [{"Check": "clock", "Reason": %[1]q}]}`, markup)
@@ -29,12 +25,12 @@ var groupedReport = fmt.Sprintf(`{"Datacenter": "dc1", "Findings": [{}], "Notes"
 	{"Severity": "warning", "Check": "port", "Kind": "gossip-unencrypted", "Nodes": ["a", "b", "c", "d", "e", "f", "g", "h"],
 		"Summary": "Gossip is not encrypted.", "Details": [%q], "Fix": "Encrypt it."}]}`, markup)
 
-// overviewProxy stands in for an agent whose servers are old, have no leader or do not respond.
+// overviewProxy stands in for an agent whose servers have no leader or do not respond.
 type overviewProxy struct {
-	agent                         *agenttest.Agent
-	report                        atomic.Value // the doctor's report; empty denies the request
-	examinations                  atomic.Int32
-	limited, leaderless, noServer atomic.Bool
+	agent                *agenttest.Agent
+	report               atomic.Value // the doctor's report; empty denies the request
+	examinations         atomic.Int32
+	leaderless, noServer atomic.Bool
 }
 
 func (p *overviewProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -50,14 +46,11 @@ func (p *overviewProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "No known servers", http.StatusInternalServerError)
 	case p.leaderless.Load() && path == "/v1/status/leader":
 		_, _ = io.WriteString(w, `""`)
-	case p.leaderless.Load() && (path == "/v1/health/summary" || path == "/v1/health/overview"), p.limited.Load() && path == "/v1/health/overview":
+	case p.leaderless.Load() && (path == "/v1/health/summary" || path == "/v1/health/overview"):
 		var body map[string]any
 		if err := p.agent.GetJSON(r.Context(), path, &body); err != nil {
 			http.Error(w, err.Error(), http.StatusBadGateway)
 			return
-		}
-		if p.limited.Load() {
-			body["Limited"], body["Causes"], body["Changes"] = true, []any{}, []any{}
 		}
 		w.Header().Set("X-Consul-Index", "1")
 		w.Header().Set("X-Consul-Knownleader", fmt.Sprint(!p.leaderless.Load()))
@@ -127,21 +120,18 @@ func readOverview(t *testing.T, b *browser) {
 		b.click("button", "Check again")
 		b.until(`!one('.doctor') && !one('.problem')`)
 	})
-	b.run(t, "older servers", func(*testing.T) {
-		proxy.limited.Store(true)
-		defer proxy.limited.Store(false)
-		load(ungroupedReport)
+	b.run(t, "faults, other findings and notes", func(*testing.T) {
+		load(urgentReport)
 		expect("[aria-label=Faults] li > b", "No leader.|"+markup)
-		expect(".doctor li > b", "zero is down.|A port is open on a.|Versions differ.|clock")
-		b.until(`one('main', 'require servers of version 0.7') && one('[aria-label="Services that need attention"] li', 'thin 1 of 6 available, 5 drained')`)
-		b.until(`one('.doctor details:not([open])', 'open on b') && one('.doctor', 'Run on server-2:') && one('[aria-label=Notes]', 'No backups')`)
+		expect(".doctor li > b", "Versions differ.|clock")
+		b.until(`one('.doctor', 'Run on server-2:') && one('[aria-label=Notes]', 'No backups')`)
 		b.until(`all('.cards').at(-1).ariaLabel === 'Notes' && all('[aria-label=Notes] > li').length === 2 && one('details:not([open])', 'b has no agent')`)
 		b.until(`one('.command', '<img') && one('[aria-label="Not checked"]', '<img') && !one('img')`)
 	})
 	b.run(t, "no leader", func(*testing.T) {
 		proxy.leaderless.Store(true)
 		defer proxy.leaderless.Store(false)
-		load(ungroupedReport)
+		load(urgentReport)
 		b.until(`one('h1', 'has no leader') && one('.problem', 'last known state') && one('.cards', 'Start a server') === one('.cards') && one('[aria-label=Causes]', 'zero')`)
 	})
 	b.run(t, "no server responds, on a phone", func(t *testing.T) {

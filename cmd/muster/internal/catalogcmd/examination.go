@@ -43,8 +43,6 @@ func examine(ctx context.Context, agent *client.Client) (wait func() examination
 			return examination{Diagnosis: d}
 		case status.Code == http.StatusForbidden:
 			return examination{NotExamined: "that requires operator:read"}
-		case status.Code == http.StatusNotFound:
-			return examination{NotExamined: "the agent does not support that"}
 		case ctx.Err() != nil:
 			return examination{NotExamined: `no result came in time; run "muster doctor"`}
 		}
@@ -90,14 +88,11 @@ func (e examination) evidence() *verdict.Evidence {
 	}
 	out.Diagnosis = new(verdict.Diagnosis)
 	for _, c := range d.Causes {
-		out.Diagnosis.Causes = append(out.Diagnosis.Causes, verdict.Cause{Severity: verdict.Level(c.Severity), Check: c.Check, Kind: c.Kind,
+		out.Diagnosis.Causes = append(out.Diagnosis.Causes, verdict.Cause{Severity: verdict.Level(c.Severity), Kind: c.Kind,
 			Summary: c.Summary, Nodes: c.Nodes, Services: c.Services, Urgent: c.Urgent, Deliberate: c.Deliberate})
 	}
 	for _, u := range d.Unchecked {
 		out.Diagnosis.Unchecked = append(out.Diagnosis.Unchecked, verdict.Unchecked{Reason: u.Reason})
-	}
-	if d.Verdict != nil {
-		out.Diagnosis.Verdict = &verdict.Assessment{Began: d.Verdict.Began}
 	}
 	return out
 }

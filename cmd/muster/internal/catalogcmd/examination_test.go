@@ -39,7 +39,6 @@ func TestStatusVerdict(t *testing.T) {
 		"other warnings":  {"", clean + `, "Causes": [{"Deliberate": true}, {"Deliberate": true}]`, 0, []string{"Nothing needs", "2 warnings that may be intended"}},
 		"incomplete":      {"", clean + `, "Unchecked": [{"Reason": "Not c1."}]`, 0, []string{"incomplete. Not c1.", notWell}},
 		"denied":          {"", "", 0, []string{"not examined: that requires operator:read", notWell}},
-		"release 0.7":     {"", `"Causes": [{"Severity": "error", "Summary": "Full."}]`, 2, []string{"ERROR: Full.", "incomplete"}},
 		"a lost service":  {lost, clean, 0, []string{"Lost the last instance: web (on a", notWell}},
 		"only once":       {lost, clean + `, "Causes": [` + fault + `]`, 2, []string{"!Lost the"}},
 		"jobs":            {`"Removed": [{"Service": "j1"}, {"Service": "j2"}],`, clean, 0, []string{"hour: j1, j2.", "Nothing needs"}},

@@ -34,8 +34,7 @@ func printUnconfirmed(w io.Writer, stale string, held []client.HeldInstance) {
 }
 
 // printCache prints what the agent still serves for a service from its discovery cache. It is
-// called if the catalog cannot be read. It prints nothing for an older agent, which does not report
-// on its cache.
+// called if the catalog cannot be read.
 func printCache(w io.Writer, connection *cli.Connection, service string) {
 	var cache struct {
 		Held              []client.HeldInstance

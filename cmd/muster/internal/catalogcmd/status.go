@@ -91,7 +91,7 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	var status api.StatusError
 	switch {
 	case errors.As(err, &status) && status.Code == http.StatusNotFound:
-		return errors.New(`"muster status" requires an agent of Muster 0.7 or later; use another agent, or run "muster doctor"`)
+		return errors.New(`"muster status" requires an agent that runs Muster`)
 	case status.Code >= http.StatusInternalServerError && examined().connectionFault() != nil:
 		// An agent that reaches no server reports that there is no leader, even if the cluster is
 		// healthy. The usual advice for that error would suggest a recovery.

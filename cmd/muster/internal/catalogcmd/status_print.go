@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// Without -all, "muster status" prints at most this many causes, faults, services and changes.
+	// Without -all, "muster status" prints at most this many causes, faults and changes.
 	// These limits let the first faults fit on a screen of 24 lines.
-	statusCauses, statusFaults, statusServices, statusChanges = 5, 5, 15, 5
+	statusCauses, statusFaults, statusChanges = 5, 5, 5
 	// statusGaps is the maximum number of lines about what was not examined, unless -all is set.
 	statusGaps = 3
 	// statusNames is the maximum number of names that one line lists.
@@ -104,9 +104,6 @@ func (r statusReport) agents() {
 func (r statusReport) totals() {
 	t := r.Totals
 	r.line("%s, %d of %s available.", counted(t.Services, "service", "services"), t.Available, counted(t.Instances, "instance", "instances"))
-	if r.Limited {
-		r.line("Causes and changes require servers of Muster 0.7 or later. Run \"muster why SERVICE\".")
-	}
 }
 
 func (r statusReport) causes() {
@@ -157,19 +154,18 @@ func (r statusReport) duration(c client.Cause) string {
 	return longest
 }
 
-// services prints the table of services if -all is set, or if the servers are too old to report
-// causes. Otherwise it lists only the services that have canary instances.
+// services prints the table of services if -all is set. Otherwise it lists only the services that
+// have canary instances.
 func (r statusReport) services() {
-	if !r.all && !r.Limited {
+	if !r.all {
 		r.canaries()
 		return
 	}
-	shown := r.Services[:r.limit(len(r.Services), statusServices)]
-	if len(shown) == 0 {
+	if len(r.Services) == 0 {
 		return
 	}
 	rows := [][]string{{"Service", "Available", "Critical", "Warning", "Drained", "Canaries"}}
-	for _, s := range shown {
+	for _, s := range r.Services {
 		row := []string{excerpt(s.Name, statusNameWidth), availability(s.Available, s.Total, s.FailOpen)}
 		for _, n := range []int{s.Critical, s.Warning, s.Drained, s.Canaries} {
 			row = append(row, fmt.Sprint(n))
@@ -177,11 +173,7 @@ func (r statusReport) services() {
 		rows = append(rows, row)
 	}
 	r.table(rows)
-	total := r.Totals.Attention
-	if r.all {
-		total = r.Totals.Services
-	}
-	r.omitted(total-len(shown), "more service", "more services")
+	r.omitted(r.Totals.Services-len(r.Services), "more service", "more services")
 }
 
 func (r statusReport) canaries() {

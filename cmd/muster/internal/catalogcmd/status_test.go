@@ -65,16 +65,10 @@ func TestStatusOutput(t *testing.T) {
 				"... and 1 more cause; use -all.", "", "8 services are down. "+examined, "",
 				`Changed  Service  Change`,
 				`5s ago   -        node \u009b went down`)}},
-		{"old servers", "", agents + `"KnownLeader": true, "Limited": true, "Totals": {"Services": 1, "Instances": 2, "Available": 1, "Failing": 1, "Attention": 1},
-			"Services": [{"Name": "web", "Total": 2, "Available": 1, "Critical": 1}]`,
-			clitest.Want{Code: 2, Out: clitest.Lines(alive, "1 service, 1 of 2 instances available.",
-				`Causes and changes require servers of Muster 0.7 or later. Run "muster why SERVICE".`, "", "1 service needs attention. "+examined, "",
-				"Service  Available  Critical  Warning  Drained  Canaries",
-				"web      1 of 2     1         0        0        0")}},
 		{"JSON keeps unknown fields", "-format=json", `"KnownLeader": true, "Newer": 1`,
-			clitest.Want{Out: clitest.Lines("{", `    "KnownLeader": true,`, `    "Newer": 1,`, `    "NotExamined": "the agent does not support that",`,
+			clitest.Want{Out: clitest.Lines("{", `    "KnownLeader": true,`, `    "Newer": 1,`, `    "NotExamined": "Unexpected response code: 404 (the stub has no response for GET /v1/operator/doctor?recent=)",`,
 				`    "Verdict": {`, `        "Level": "incomplete",`, `        "Headline": "All instances are available, but the hosts were not examined",`,
-				`        "Entries": [],`, `        "NotExamined": [`, `            "The servers and hosts were not examined: the agent does not support that."`,
+				`        "Entries": [],`, `        "NotExamined": [`, `            "The servers and hosts were not examined: Unexpected response code: 404 (the stub has no response for GET /v1/operator/doctor?recent=)."`,
 				`        ],`, `        "Accepted": 0`, `    }`, "}")}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -95,9 +89,9 @@ func TestStatusOutput(t *testing.T) {
 	}
 }
 
-func TestStatusOfAnOldAgent(t *testing.T) {
+func TestStatusOfAConsulAgent(t *testing.T) {
 	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/health/overview": {Status: http.StatusNotFound}})
-	runLine("", "status", "-http-addr="+stub.Address()).Check(t, clitest.Want{Code: 1, Err: "requires an agent of Muster 0.7"})
+	runLine("", "status", "-http-addr="+stub.Address()).Check(t, clitest.Want{Code: 1, Err: "requires an agent that runs Muster"})
 }
 
 func TestStatusSuggestsNoRecoveryBehindAFirewall(t *testing.T) {

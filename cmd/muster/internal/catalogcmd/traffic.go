@@ -290,7 +290,7 @@ func shareText(s client.InstanceShare) string {
 	switch health.Reason(s.Reason) {
 	case health.Drained:
 		return "excluded"
-	case "": // no share is known: the agent is too old or the instance is new
+	case "": // the instance is new, and has no share yet
 		return "-"
 	}
 	return fmt.Sprintf("%.1f%%", 100*s.Share)

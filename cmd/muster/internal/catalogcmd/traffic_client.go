@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
-	"net/http"
 	"net/url"
 
 	"github.com/hashicorp/consul/api"
@@ -78,24 +76,6 @@ func (c *trafficClient) instances(service string) ([]health.Entry, error) {
 	return entries, nil
 }
 
-func isNotFound(err error) bool {
-	status, _ := errors.AsType[api.StatusError](err)
-	return status.Code == http.StatusNotFound
-}
-
-// shares returns the share of this agent's calls that each instance of a service gets. If the agent
-// is too old to report shares, the result contains only a warning.
-func (c *trafficClient) shares(service string) (*client.Shares, error) {
-	shares, err := c.agent.Shares(context.Background(), service)
-	switch {
-	case isNotFound(err):
-		return &client.Shares{Warnings: []string{"this agent does not report shares; that requires Muster 0.5."}}, nil
-	case err != nil:
-		return nil, fmt.Errorf("cannot read the shares of %q: %w", service, err)
-	}
-	return shares, nil
-}
-
 // trafficState is the traffic policy of a service, together with its effect on the instances.
 type trafficState struct {
 	policy    *health.TrafficPolicy
@@ -124,11 +104,10 @@ func (c *trafficClient) read(service string, preview *client.TrafficPreview) (*t
 	if err != nil {
 		return nil, err
 	}
-	shares, err := c.shares(service)
+	shares, err := c.agent.Shares(context.Background(), service)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("cannot read the shares of %q: %w", service, err)
 	}
-	shares.FailOpen = failingOpen(entries) // older agents do not report FailOpen with the shares
 	return newTrafficState(policy, entries, shares, shares), nil
 }
 
@@ -159,17 +138,4 @@ func toHealthPolicy(p *client.TrafficPolicy) *health.TrafficPolicy {
 		out.Weights = append(out.Weights, health.WeightRule(r))
 	}
 	return out
-}
-
-// setRules adds or replaces rules in p, at the positions that the agent would choose. It is used
-// for agents that are too old to preview a change.
-func setRules(p *client.TrafficPolicy, rules []client.WeightRule) {
-	ordered := toHealthPolicy(p)
-	for _, r := range rules {
-		ordered.SetRule(health.WeightRule(r))
-	}
-	p.Weights = p.Weights[:0]
-	for _, r := range ordered.Weights {
-		p.Weights = append(p.Weights, client.WeightRule(r))
-	}
 }

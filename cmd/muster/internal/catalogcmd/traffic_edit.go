@@ -17,8 +17,7 @@ import (
 type trafficEditor struct {
 	trafficClient
 	dryRun bool
-	// preview is the agent's preview of the change. It is nil if the agent is too old to provide
-	// one.
+	// preview is the agent's preview of the change.
 	preview *client.TrafficPreview
 }
 
@@ -41,14 +40,7 @@ func (e *trafficEditor) edit(service string, change func(*client.TrafficPolicy) 
 		if err := e.recordPreview(e.agent.PreviewTraffic(context.Background(), service, client.TrafficEdit{Policy: p, Set: rules})); err != nil {
 			return err
 		}
-		if e.preview != nil {
-			p.Weights = e.preview.Policy.Weights
-			return nil
-		}
-		if p.WeightMeta != nil || p.WeightTag != nil {
-			return errors.New("-weight-meta and -weight-tag require an agent that runs Muster 0.6 or later")
-		}
-		setRules(p, rules)
+		p.Weights = e.preview.Policy.Weights
 		return nil
 	}))
 }
@@ -71,13 +63,7 @@ func (e *trafficEditor) replace(service string, policy json.RawMessage) error {
 // recordPreview stores the result of a preview request in e.preview. It returns nil if the caller
 // should go on to write the change, and errDryRun if the preview succeeded and -dry-run is set.
 func (e *trafficEditor) recordPreview(preview *client.TrafficPreview, err error) error {
-	e.preview = nil
-	switch {
-	case isNotFound(err) && e.dryRun:
-		return errors.New("-dry-run requires an agent that runs Muster 0.6 or later")
-	case isNotFound(err):
-		return nil
-	case err != nil:
+	if err != nil {
 		return err
 	}
 	e.preview = preview
@@ -106,10 +92,6 @@ func (e *trafficEditor) report(streams cli.Streams, service string) (*trafficSta
 }
 
 func (e *trafficEditor) printEffects(streams cli.Streams) {
-	if e.preview == nil {
-		fmt.Fprintln(streams.Err, "Warning: this agent cannot report the effect on other rules; that requires Muster 0.6.")
-		return
-	}
 	printRemarks(streams, e.preview.Notes, e.preview.Warnings)
 	if e.dryRun {
 		fmt.Fprintln(streams.Out, "\nDry run: the policy was not changed.")

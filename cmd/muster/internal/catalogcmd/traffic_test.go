@@ -2,10 +2,6 @@ package catalogcmd
 
 import (
 	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -114,26 +110,6 @@ func TestTraffic(t *testing.T) {
 	}
 	if got := runLine("", "why", "-http-addr="+a.HTTP, "web"); !strings.Contains(got.Out, "FAILING OPEN") || !strings.Contains(got.Out, "is critical") {
 		t.Errorf("why does not report failing open and its cause: %+v", got)
-	}
-}
-
-func TestTrafficAtAgentWithoutPreviews(t *testing.T) {
-	t.Parallel()
-	mux := http.NewServeMux()
-	mux.Handle("/", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: agenttest.Start(t).HTTP}))
-	mux.HandleFunc("/v1/traffic-preview/", http.NotFound)
-	old := httptest.NewServer(mux)
-	defer old.Close()
-	for _, step := range [][2]string{
-		{"set -tag=canary -percent=5", "cannot report the effect"},
-		{"delete -dry-run", "-dry-run requires"},
-		{"set -weight-meta=weight", "require an agent"},
-		{"set -node=n1 -weight=0", "-node=n1 0 0 -tag=canary 5% 0 Warning"},
-	} {
-		got := runLine("", strings.Fields("traffic "+step[0]+" -http-addr="+old.URL+" web")...)
-		if !strings.Contains(strings.Join(strings.Fields(got.Out+got.Err), " "), step[1]) {
-			t.Errorf("%s: got %+v, want %q", step[0], got, step[1])
-		}
 	}
 }
 

@@ -56,10 +56,6 @@ type readiness struct {
 	// seen holds the time when each check was first seen, by check ID. All polls of one wait share
 	// this map.
 	seen map[string]time.Time
-	// responded is set once the target's agent has reported its latest check results during this
-	// wait. From then on, the wait no longer accepts a response that says that the agent cannot be
-	// asked.
-	responded bool
 	// before holds the checks as they were when the drain began. It is nil if they are unknown.
 	before []catalogCheck
 }
@@ -74,7 +70,6 @@ func (r *readiness) judge(now time.Time) (obstacle string, warnings []string) {
 	for _, c := range r.checks {
 		r.seen[c.CheckID] = cmp.Or(r.seen[c.CheckID], now)
 	}
-	r.responded = r.responded || r.agentResults.Agent == check.AgentResponded
 	if obstacle = cmp.Or(r.reportedObstacle(), r.newWarning()); obstacle != "" {
 		return obstacle, nil
 	}
@@ -111,7 +106,7 @@ func (r *readiness) reportedObstacle() string {
 			return fmt.Sprintf("check %q is critical", c.CheckID)
 		}
 	}
-	if r.agentResults.Agent == check.AgentSilent || (r.agentResults.Agent == check.AgentUnsupported && r.responded) {
+	if r.agentResults.Agent == check.AgentSilent {
 		return "its agent does not respond"
 	}
 	for _, id := range slices.Sorted(maps.Keys(r.agentResults.Checks)) {
@@ -167,7 +162,7 @@ func (r *readiness) warnings(verified map[string]bool, outwaited bool) (warnings
 	}
 	if outwaited {
 		warnings = append(warnings, fmt.Sprintf(
-			"the agent cannot be asked for new results, which requires Muster 0.8; the wait assumed that failures_before_critical is at most %d", assumedFailures))
+			"the agent cannot be asked for new results; the wait assumed that failures_before_critical is at most %d", assumedFailures))
 	}
 	var unverified []string
 	for _, id := range r.instances {

@@ -51,15 +51,6 @@ func TestReadiness(t *testing.T) {
 	}
 }
 
-func TestOlderServerDoesNotEndAWaitForNewResults(t *testing.T) {
-	r := readiness{registered: true, seen: map[string]time.Time{}, checks: []catalogCheck{{CheckID: "c", Type: "ttl", Status: "passing"}}}
-	for _, r.agentResults = range []*client.DrainChecks{{Agent: "responded"}, {Agent: "unsupported"}} {
-		if obstacle, _ := r.judge(time.Unix(0, 0)); obstacle == "" {
-			t.Errorf("%s: the stored status was accepted", r.agentResults.Agent)
-		}
-	}
-}
-
 func TestRefusalQuotesTheCheck(t *testing.T) {
 	r := readiness{checks: []catalogCheck{{CheckID: "up", Status: "critical", Output: "503\nno database\x1b"}}}
 	if got, want := r.reportedObstacle(), `check "up" is critical: 503 no database\x1b`; got != want {

@@ -12,10 +12,8 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
-	"github.com/muster-sd/muster/health/check"
 )
 
 const (
@@ -46,7 +44,7 @@ func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
 		if !isFinal {
 			state.before, isFinal = r.checksAt(cmp.Or(drained, began))
 		}
-		state = readiness{instance: r.target.ServiceID, seen: state.seen, responded: state.responded, before: state.before}
+		state = readiness{instance: r.target.ServiceID, seen: state.seen, before: state.before}
 		err := r.pollTarget(&state, began)
 		left := r.wait - time.Since(began)
 		if err == nil {
@@ -128,9 +126,6 @@ func (r *undrainRunner) pollTarget(state *readiness, since time.Time) (err error
 		return err
 	}
 	state.agentResults, err = r.agent.DrainChecks(ctx, r.target, time.Since(since))
-	if isNotFound(err) {
-		state.agentResults, err = &client.DrainChecks{Agent: check.AgentUnsupported}, nil
-	}
 	return err
 }
 

@@ -162,7 +162,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 }
 
 // warnOfShares prints the agent's warnings about clients that cannot follow the printed shares of
-// traffic. Older agents report neither shares nor these warnings.
+// traffic.
 func warnOfShares(streams cli.Streams, agent *client.Client, response *client.Explanation) {
 	if response.Answering <= 1 {
 		return

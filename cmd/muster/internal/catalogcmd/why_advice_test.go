@@ -13,7 +13,6 @@ func TestWhyAndStatusNameTheSameGap(t *testing.T) {
 	began := &client.Assessment{Began: time.Unix(1, 0)}
 	for want, e := range map[string]examination{
 		"not examined: denied": {NotExamined: "denied"},
-		"run Muster 0.9":       {Diagnosis: &client.Diagnosis{Verdict: new(client.Assessment)}},
 		"Not c1.":              {Diagnosis: &client.Diagnosis{Verdict: began, Unchecked: []client.Unchecked{{Reason: "Not c1."}}}},
 		"":                     {Diagnosis: &client.Diagnosis{Verdict: began, Causes: []client.FindingGroup{{Kind: "service-down"}}}},
 	} {

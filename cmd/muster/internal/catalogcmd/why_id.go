@@ -15,7 +15,7 @@ import (
 )
 
 // isUnknownService reports whether err is the agent's response for an unknown service. It also
-// checks the message, because an older agent without this endpoint responds with status 404 too.
+// checks the message, because a Consul agent, which lacks this endpoint, responds with status 404 too.
 func isUnknownService(err error) bool {
 	status, _ := errors.AsType[api.StatusError](err)
 	return status.Code == http.StatusNotFound && strings.HasPrefix(status.Body, "No instance of the service")

@@ -69,7 +69,7 @@ func TestWhyText(t *testing.T) {
 		{"Index":12,"Time":"2026-11-18T01:10:00Z","Origin":{"Node":"n1","Endpoint":"anti-entropy"},"Kind":"registered","Fields":[]}]`
 	text := whyText(t, whyJSON([]string{
 		whyInstanceJSON(t, changes),
-		whyInstanceJSON(t, `,"ServiceID":"web-2"`+failing(`,"Type":"http","Output":"connection\n refused\u001b[1m"`)+changes+`,
+		whyInstanceJSON(t, `,"ServiceID":"web-2"`+failing(`,"Type":"http","Action":"test the check's target from n1","Output":"connection\n refused\u001b[1m"`)+changes+`,
 			"Removal":[{"At":"2026-11-21T03:12:00Z","Text":"check c has been critical"},{"At":null,"Text":"or never"}],
 			"Local":{"Synced":false,"Flaps":7,"FlapWindow":"10m0s","Checks":[{"CheckID":"c","Kind":"http","Interval":"10s","Output":"refused now","LastRun":"2026-11-21T03:09:59Z","NextRun":"2026-11-21T03:10:09Z","OutputDue":"2026-11-21T03:11:00Z"}]}`),
 		whyInstanceJSON(t, `,"ServiceID":"web-3","Registered":{"Index":3,"Time":null,"Origin":null,"Unknown":"history begins at index 10"}`+
@@ -149,7 +149,6 @@ func TestWhyTextInParts(t *testing.T) {
 		{"weight 5", `,"Weights":{"Passing":5,"Warning":1},"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":5}}`, "", []string{"  Note:        its weight is 5."}},
 		{"host name", `,"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":1},"Remark":"a host name"}`, "", []string{"  Note:        a host name."}},
 		{"notes and an action", failing(`,"Notes":"new disk","Action":"repair\u001b it"`), "", []string{"  Notes:       new disk", `  Action:      repair\x1b it.`}},
-		{"refused", failing(`,"Type":"tcp"`) + `,"Local":{"Refused":true}`, "", []string{"  Action:      test the check's target from n1.", "  Note:        the catalog rejected the registration; see the agent's log."}},
 		{"rejected update", `,"Local":{"Refused":true,"Rejection":{"Cause":"no token","Fix":"set one"}}`, "", []string{"  Note:        the catalog may be out of date: no token.", "  Action:      set one."}},
 		{"frozen bridge", `,"Removal":[{"Text":"never","Frozen":true}]`, "", []string{"  Removal:     never."}},
 		{"reported by somebody else", failing(`,"Written":{"Index":4,"Origin":{"Node":"n1","Address":"10.0.0.8:1","Endpoint":"PUT /v1/catalog/register"}}`), "",

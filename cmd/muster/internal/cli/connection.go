@@ -199,7 +199,7 @@ func (c *Connection) NewRequest(ctx context.Context, config *api.Config, method,
 }
 
 // stayOnPath is the redirect policy of the HTTP client. It rejects a redirect to another path,
-// because that path would address a different key or service. Older agents and proxies send such
+// because that path would address a different key or service. Consul agents and proxies send such
 // redirects to normalize slashes and dots. It allows redirects to another host or to HTTPS.
 func stayOnPath(request *http.Request, before []*http.Request) error {
 	first := before[0]

@@ -68,9 +68,6 @@ func (r *doctorRunner) Define(flags *flag.FlagSet) {
 
 func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 	d, err := r.examine()
-	if err == nil && d.Skipped == nil && strings.Trim(r.skip.String(), ", ") != "" {
-		fmt.Fprintln(streams.Err, "Nothing was skipped: -skip requires Muster 0.7 on the agent and the servers.")
-	}
 	switch {
 	case err != nil:
 	case r.format == cli.FormatJSON:

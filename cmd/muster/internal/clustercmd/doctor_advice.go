@@ -50,8 +50,6 @@ func (r *doctorRunner) explain(configs []*api.Config, err error) error {
 	case isDenial(status, "ACL not found"): // package cli prints its usual advice for this error
 	case status.Code == http.StatusBadRequest && strings.Contains(status.Body, "HTTPS"):
 		advice = schemeAdvice
-	case status.Code == http.StatusNotFound && r.servesStatus(config):
-		err = fmt.Errorf("the agent at %s runs a version before 0.4, or is not Muster; use an upgraded agent", r.connection.ServerAddress())
 	case isForeign(err):
 		if advice = proxyAdvice(config, http.ProxyFromEnvironment) + otherProgramAdvice; status.Code != 0 {
 			err = fmt.Errorf("%s returned status %d", r.connection.ServerAddress(), status.Code) // omit the body, which may be a whole web page
@@ -87,22 +85,13 @@ func isTLSRejection(err error) bool {
 	return unverified || (ok && op.Op == "remote error")
 }
 
-// isForeign reports whether err stands for a response that no current agent would send, so that
-// another program or an old agent must have responded.
+// isForeign reports whether err stands for a response that no agent would send, so that another
+// program must have responded.
 func isForeign(err error) bool {
 	status, _ := errors.AsType[api.StatusError](err)
 	_, notJSON := errors.AsType[*json.SyntaxError](err)
 	return notJSON || errors.Is(err, errNoDiagnosis) || status.Code == http.StatusNotFound || strings.HasPrefix(status.Body, "<") ||
 		strings.Contains(err.Error(), "malformed HTTP")
-}
-
-// servesStatus reports whether the address in config serves /v1/status/leader, which agents of all
-// releases have. Status 500 counts too, because an agent responds with it if it cannot reach a
-// server.
-func (r *doctorRunner) servesStatus(config *api.Config) bool {
-	err := r.connection.CallJSON(config, http.MethodGet, "/v1/status/leader", url.Values{}, nil, new(string))
-	status, _ := errors.AsType[api.StatusError](err)
-	return err == nil || status.Code == http.StatusInternalServerError
 }
 
 // proxyAdvice returns advice that names the HTTP proxy through which requests to the agent are

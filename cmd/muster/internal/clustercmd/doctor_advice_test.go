@@ -2,7 +2,6 @@ package clustercmd
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -11,24 +10,19 @@ import (
 
 func TestDoctorExplainsResponses(t *testing.T) {
 	for _, c := range []struct {
-		status             int
-		body, leader, want string
+		status     int
+		body, want string
 	}{
-		{404, "<html>", "", "another program"},
-		{200, "<html>", "", "another program"},
-		{403, "<html>Permission denied", "", "another program"},
-		{404, "ACL not found", "", "another program"},
-		{200, "{}", "", "another program"},
-		{404, "", `"a"`, "before 0.4"},
-		{400, "Client sent an HTTP request to an HTTPS server.", "", "https://"},
-		{403, "Permission denied: anonymous token", "", "cli.env"},
-		{200, `{"Datacenter": "a", "Notes": [{}]}`, "", "notes below"},
+		{404, "<html>", "another program"},
+		{200, "<html>", "another program"},
+		{403, "<html>Permission denied", "another program"},
+		{404, "ACL not found", "another program"},
+		{200, "{}", "another program"},
+		{400, "Client sent an HTTP request to an HTTPS server.", "https://"},
+		{403, "Permission denied: anonymous token", "cli.env"},
+		{200, `{"Datacenter": "a", "Notes": [{}]}`, "notes below"},
 	} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if c.leader != "" && r.URL.Path == "/v1/status/leader" {
-				_, _ = io.WriteString(w, c.leader)
-				return
-			}
 			http.Error(w, c.body, c.status)
 		}))
 		if got := fmt.Sprint(runLine("", "doctor", "-http-addr="+s.URL)); !strings.Contains(got, c.want) {

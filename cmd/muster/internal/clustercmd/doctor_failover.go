@@ -173,11 +173,6 @@ func diagnose(config *api.Config, skip []string) (client.Diagnosis, error) {
 	case d.Datacenter+d.Examiner == "":
 		return client.Diagnosis{}, errNoDiagnosis
 	}
-	if d.Causes == nil { // earlier releases do not group findings into causes
-		for _, f := range d.Findings {
-			d.Causes = append(d.Causes, causeOf(f))
-		}
-	}
 	return *d, nil
 }
 

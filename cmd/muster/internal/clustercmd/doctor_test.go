@@ -12,7 +12,7 @@ func TestDoctor(t *testing.T) {
 		return map[string]clitest.Response{"GET /v1/operator/doctor": {Body: `{"Datacenter": "dc1"` + fields + `}`}}
 	}
 	finding := func(severity string) map[string]clitest.Response {
-		return respond(`, "Findings": [{"Severity": "` + severity + `", "Check": "port", "Summary": "a\nb", "Fix": "c", "Command": "d"}]`)
+		return respond(`, "Findings": [{}], "Causes": [{"Severity": "` + severity + `", "Check": "port", "Summary": "a\nb", "Fix": "c", "Command": "d"}]`)
 	}
 	runCommandCases(t, []commandCase{
 		{name: "healthy", line: "doctor", words: 1, responses: respond(""),
@@ -29,8 +29,6 @@ func TestDoctor(t *testing.T) {
 				"    c", "    Run on n:", "    $ d", "    Kind: disk-low", "", "Datacenter dc1: errors: 0, warnings: 1, not checked: 0")}},
 		{name: "skipped", line: "doctor -skip=a -skip=b", words: 1, responses: map[string]clitest.Response{"GET /v1/operator/doctor?skip=a&skip=b": {Body: `{"Datacenter": "dc1", "Skipped": {"a": 2, "b": 1}}`}},
 			want: clitest.Want{Out: clitest.Lines("Datacenter dc1: errors: 0, warnings: 0, notes: 0, skipped findings: 3")}},
-		{name: "cannot skip", line: "doctor -skip=a", words: 1, responses: map[string]clitest.Response{"GET /v1/operator/doctor?skip=a": {Body: `{"Datacenter": "dc1"}`}},
-			want: clitest.Want{Out: clitest.Lines("No problems found in datacenter dc1."), Err: "-skip requires Muster 0.7"}},
 		{name: "incomplete", line: "doctor", words: 1, responses: respond(`, "Unchecked": [{"Check": "agent", "Reason": "r"}]`),
 			want: clitest.Want{Code: 1, Out: clitest.Lines("NOT CHECKED [agent] r", "", "Datacenter dc1: errors: 0, warnings: 0, not checked: 1")}},
 		{name: "denied", line: "doctor", words: 1, responses: map[string]clitest.Response{"GET /v1/operator/doctor": {Status: 403, Body: "Permission denied"}},

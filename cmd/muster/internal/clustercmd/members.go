@@ -142,10 +142,6 @@ const (
 	onlyPartition  = "default"
 )
 
-// untaggedVersion is the version that is shown for members without the gossip tag [version.Tag],
-// which releases before 0.4 did not set.
-const untaggedVersion = "<0.4"
-
 func newMember(m *api.AgentMember) member {
 	tags := maps.Clone(m.Tags)
 	if tags == nil {
@@ -173,7 +169,6 @@ func newMember(m *api.AgentMember) member {
 	if tags[api.MemberTagKeyPartition] == "" {
 		tags[api.MemberTagKeyPartition] = onlyPartition
 	}
-	tags[version.Tag] = cmp.Or(tags[version.Tag], untaggedVersion)
 	line.partition = tags[api.MemberTagKeyPartition]
 	line.segment = tags[api.MemberTagKeySegment]
 	return line

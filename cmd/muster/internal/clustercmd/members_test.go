@@ -22,17 +22,17 @@ func TestMembers(t *testing.T) {
 	runCommandCases(t, []commandCase{
 		{name: "members", line: "members", words: 1, responses: members, want: clitest.Want{Out: clitest.Lines(
 			"Node   Address         Status  Type     Build   Protocol  DC   Partition  Segment    Muster",
-			"srv-1  [fd00::1]:8301  alive   server   1.21.4  2         dc1  default    <all>      <0.4",
+			"srv-1  [fd00::1]:8301  alive   server   1.21.4  2         dc1  default    <all>",
 			"srv-2  10.0.0.2:8301   alive   server   1.21.4  2         dc1  default    <all>      0.4.0",
-			"web-1  10.0.0.4:8301   left    client   1.21.4  2         dc1  default    <default>  <0.4",
-			"web-2  10.0.0.5:8301   failed  client   1.21.4  2         dc1  default    <default>  <0.4",
+			"web-1  10.0.0.4:8301   left    client   1.21.4  2         dc1  default    <default>",
+			"web-2  10.0.0.5:8301   failed  client   1.21.4  2         dc1  default    <default>",
 			"alien  10.0.0.9:8301   none    unknown",
 		)}},
 		{name: "members in detail", line: "members -detailed -status=^(alive|failed)$", words: 1, responses: members, want: clitest.Want{Out: clitest.Lines(
 			"Node   Address         Status  Tags",
-			"srv-1  [fd00::1]:8301  alive   ap=default,build=1.21.4,dc=dc1,muster_version=<0.4,role=consul,segment=<all>,vsn=2",
+			"srv-1  [fd00::1]:8301  alive   ap=default,build=1.21.4,dc=dc1,role=consul,segment=<all>,vsn=2",
 			"srv-2  10.0.0.2:8301   alive   ap=default,build=1.21.4:abcd,dc=dc1,muster_version=0.4.0,role=consul,segment=<all>,vsn=2",
-			"web-2  10.0.0.5:8301   failed  ap=default,build=1.21.4:abcd,dc=dc1,muster_version=<0.4,role=node,segment=<default>,vsn=2",
+			"web-2  10.0.0.5:8301   failed  ap=default,build=1.21.4:abcd,dc=dc1,role=node,segment=<default>,vsn=2",
 		)}},
 		{name: "members and who was refused", line: "members -status=alive -detailed -filter=x", words: 1, responses: map[string]clitest.Response{
 			"GET /v1/agent/members?filter=x&segment=_all": {Body: `[{"Name":"a","Addr":"10.0.0.1","Port":8301,"Status":1}]`},

@@ -69,7 +69,7 @@ func TestKVExport(t *testing.T) {
 		{"everything", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "[" + entryA + "," + entryB + "," + none + "]"}, clitest.Want{Out: exported}},
 		{"key with blanks and signs", []string{"a b?c%d//../e"}, "GET /v1/kv/a%20b%3Fc%25d//../e?recurse=", clitest.Response{Body: "[]"}, clitest.Want{Out: "[]\n"}},
 		{"no key", []string{"x"}, "GET /v1/kv/x?recurse=", clitest.Response{Status: 404}, clitest.Want{Out: "[]\n"}},
-		{"no key that begins with a slash", []string{"/x"}, "GET /v1/kv//x?recurse=", clitest.Response{Status: 404}, clitest.Want{Out: "[]\n", Err: "No keys found under /x"}},
+		{"no key that begins with a slash", []string{"/x"}, "GET /v1/kv//x?recurse=", clitest.Response{Status: 404}, clitest.Want{Out: "[]\n"}},
 		{"no such path", []string{"x"}, "GET /v1/kv/x?recurse=", clitest.Response{Status: 404, Body: "not here"}, clitest.Want{Err: "404 (not here)", Code: 1}},
 		{"no right", nil, "GET /v1/kv/?recurse=", clitest.Response{Status: 403, Body: "Permission denied"},
 			clitest.Want{Err: `cannot export the keys under "": Unexpected response code: 403 (Permission denied)`, Code: 1}},

@@ -89,9 +89,6 @@ func (r *kvGetRunner) printNames(streams cli.Streams, keys *cli.KVClient, prefix
 		return fmt.Errorf("cannot list the keys under %q: %w", prefix, err)
 	}
 	r.connection.HintFiltered(streams.Err, len(names), "key:read")
-	if len(names) == 0 {
-		explainSlash(streams.Err, prefix)
-	}
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, cli.NonNil(names))
 	}
@@ -108,9 +105,6 @@ func (r *kvGetRunner) printTree(streams cli.Streams, keys *cli.KVClient, prefix 
 		return fmt.Errorf("cannot read the keys under %q: %w", prefix, err)
 	}
 	r.connection.HintFiltered(streams.Err, len(pairs), "key:read")
-	if len(pairs) == 0 {
-		explainSlash(streams.Err, prefix)
-	}
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(w, cli.NonNil(pairs))
 	}
@@ -142,14 +136,6 @@ func (r *kvGetRunner) printOne(w io.Writer, keys *cli.KVClient, key string) erro
 		fmt.Fprintln(w, r.value(pair))
 	}
 	return nil
-}
-
-// explainSlash prints a hint after an empty result if prefix begins with a slash. The result may be
-// wrong, because older agents do not retry a read without the leading slash.
-func explainSlash(w io.Writer, prefix string) {
-	if strings.HasPrefix(prefix, "/") {
-		fmt.Fprintf(w, "No keys found under %s. Older agents require the prefix without its leading slash.\n", prefix)
-	}
 }
 
 // printDetails prints all fields of an entry. The value is last because it may span lines.

@@ -44,7 +44,7 @@ func TestKV(t *testing.T) {
 			requested: "GET /v1/kv//a", want: clitest.Want{Err: "key not found: /a", Code: 1}},
 		{name: "get a missing tree that begins with a slash", args: []string{"get", "-recurse", "/a"},
 			responses: map[string]clitest.Response{"GET /v1/kv//a?recurse=": {Status: 404}},
-			requested: "GET /v1/kv//a?recurse=", want: clitest.Want{Err: "No keys found under /a"}},
+			requested: "GET /v1/kv//a?recurse="},
 		{name: "get no names below a slash", args: []string{"get", "-keys", "/"},
 			responses: map[string]clitest.Response{"GET /v1/kv/?keys=&separator=%2F": {Status: 404}},
 			requested: "GET /v1/kv/?keys=&separator=%2F", want: clitest.Want{}},

@@ -43,7 +43,7 @@ func AwaitStop(log io.Writer, client *api.Client, name string, timeout time.Dura
 func checkLinks(ctx context.Context, log io.Writer, client *api.Client, name string) error {
 	var diagnosis muster.Diagnosis
 	_, err := client.Raw().Query("/v1/operator/doctor", &diagnosis, (&api.QueryOptions{}).WithContext(ctx))
-	if status, _ := errors.AsType[api.StatusError](err); err != nil && status.Code != http.StatusNotFound { // releases before 0.4 lack this endpoint
+	if status, _ := errors.AsType[api.StatusError](err); err != nil && status.Code != http.StatusNotFound { // Consul lacks this endpoint
 		return fmt.Errorf("cannot examine the links between the servers: %w", err)
 	}
 	for _, f := range diagnosis.Findings {

@@ -49,13 +49,3 @@ func (b bundle) certificates() (valid []*x509.Certificate) {
 	}
 	return valid
 }
-
-// signatures returns one line from near the end of each certificate's PEM text. That line contains
-// part of the signature, so grep can use it to find the certificate in a file.
-func (b bundle) signatures() (text []byte) {
-	for _, certificate := range b {
-		lines := slices.Collect(strings.Lines(certificate))
-		text = append(text, lines[max(len(lines)-3, 0)]...)
-	}
-	return text
-}

@@ -96,19 +96,6 @@ func TestOneRefusalStopsThePush(t *testing.T) {
 	shell(t, "grep -q CERTIFICATE sent; ! grep -e PRIVATE -f cluster/gossip.key -f cluster/dns.token sent")
 }
 
-func TestPushSkipsAHostThatLacksAKey(t *testing.T) {
-	fakeSSH(t, `HOST=$host TMPDIR=. exec sh -c "$script"`)
-	exectest.WriteFile(t, "sudo", "#!/bin/sh\necho \"$HOST $*\" >> ran\n", 0o700)
-	exectest.WriteFile(t, "muster", "#!/bin/sh\n[ $HOST$1 != oldvalidate ] || { cat \"$2\" >&2; exit 1; }\n", 0o700)
-	mustRun(t, "tls bootstrap -servers=a=127.0.0.1 -clients=old cluster")
-	if got := run("setup push cluster"); got.Code != 1 || !strings.Contains(got.Err, "Cannot update old: "+errUnknownKey.Error()) {
-		t.Errorf("got %+v", got)
-	}
-	shell(t, "grep -q 'a muster setup host' ran; ! grep 'old muster setup host' ran")
-	shell(t, "sed -i /"+fallbackKey+"/d cluster/old/muster.hcl")
-	mustRun(t, "setup push cluster")
-}
-
 func TestNoFilesStayOnTheHost(t *testing.T) {
 	// Under nohup, the shell would inherit an ignored SIGHUP, which it cannot trap. Catch the
 	// signal here, because a child process gets the default action for a caught signal.

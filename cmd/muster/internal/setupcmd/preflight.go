@@ -9,25 +9,12 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// checkScript is the shell script that asks a host whether it would accept the new files. Releases
-// before 0.6 lack "setup host -check". On such a host, the script instead tests that the installed
-// CA file, if any, contains one of the CA certificates in the new files.
-const checkScript = `if muster setup host -h 2>&1 | grep -q -e -check; then sudo muster setup host -check "$dir"; ` +
-	`else sudo sh -c 'test ! -e "$1" || grep -qFf "$2" "$1" || exit %d' sh %s "$dir/signatures"; fi`
-
-// keyScript exits with exitUnknownKey if the Muster release on the host does not know the
-// configuration key in probe.hcl. Without this test, the agent would reject the new files only at
-// its next reload or start.
-const (
-	keyScript      = ` && if muster validate "$dir/probe.hcl" 2>&1 | grep -q %s; then exit %d; fi`
-	exitUnknownKey = 4
-)
-
-var errUnknownKey = errors.New("its Muster release does not know " + fallbackKey + ", which " + mainConfig + " sets; upgrade its package first")
+// checkScript is the shell script that asks a host whether it would accept the new files.
+const checkScript = `sudo muster setup host -check "$dir"`
 
 // preflight asks the named hosts whether they would accept their new files, and returns an error if
 // any host refuses. It changes no host and sends no secrets. The map unreached holds the reason for
-// each host that could not be asked, or whose release is too old.
+// each host that could not be asked.
 func (d *deployment) preflight(streams cli.Streams, names []string) (unreached map[string]error, err error) {
 	if err := recordRevision(d.dir); err != nil {
 		return nil, err
@@ -38,24 +25,11 @@ func (d *deployment) preflight(streams cli.Streams, names []string) (unreached m
 		if err != nil {
 			return nil, err
 		}
-		ca := "tls/" + name + caSuffix
-		public = append(public, file{name: mainConfig}, file{"signatures", parseBundle(contentOf(public, ca)).signatures()})
-		script := fmt.Sprintf(checkScript, int(exitRefused), shellQuote(configDir+"/"+ca))
-		settings, err := readOptional(d.path(name, mainConfig))
-		if err != nil {
-			return nil, err
-		}
-		if stringSetting(settings, fallbackKey) != "" {
-			public = append(public, file{"probe.hcl", fmt.Appendf(nil, "%s = \"1s\"\n", fallbackKey)})
-			script += fmt.Sprintf(keyScript, fallbackKey, exitUnknownKey)
-		}
 		fmt.Fprintf(streams.Out, "==> Checking %s\n", name)
-		err = runWithFiles(streams, name, public, script)
+		err = runWithFiles(streams, name, append(public, file{name: mainConfig}), checkScript)
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == int(exitRefused) {
 			return nil, cli.WithAdvice(fmt.Errorf("%s refuses the files in %s, so no host was updated", name, d.dir),
 				"Follow the host's advice above, if there is any. Otherwise:\n"+currentCopyAdvice)
-		} else if ok && exit.ExitCode() == exitUnknownKey {
-			err = errUnknownKey
 		}
 		if err != nil {
 			unreached[name] = err

@@ -91,7 +91,7 @@ func (r *tlsRotateRunner) Run(streams cli.Streams, args []string) error {
 
 // checkPushed returns an error if a host may lack the files of the previous phase. It relies on the
 // digests that "setup push" has recorded. Asking the running agents instead would miss stopped
-// agents, and agents of earlier releases.
+// agents.
 func checkPushed(dir, previous string) error {
 	d, err := openDeployment(dir)
 	if errors.Is(err, fs.ErrNotExist) {

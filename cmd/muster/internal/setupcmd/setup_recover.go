@@ -35,7 +35,7 @@ const recoveryRecord = "cluster.recovery"
 // These constants are the exit statuses of probeScript. The script exits with 0 if the server is
 // stopped and has no data.
 const (
-	hostOutdated = 10 + iota
+	hostLacksMuster = 10 + iota
 	hostPrepared
 	hostHasData
 	hostRunning
@@ -43,10 +43,10 @@ const (
 
 // probeScript returns a shell script whose exit status reports the state of a server's host.
 func probeScript() string {
-	return fmt.Sprintf(`muster operator raft recover -h 2>&1 | grep -q -e -snapshot || exit %d; `+
+	return fmt.Sprintf(`command -v muster >/dev/null || exit %d; `+
 		`sudo sh -c 'test ! -e "$1/%s" || exit %d; if ls -A "$1/raft" 2>/dev/null | grep -qvx lost+found; then exit %d; fi' sh %s; `+
 		`if systemctl is-active --quiet muster; then exit %d; fi`,
-		hostOutdated, datadir.RecoveryFile, hostPrepared, hostHasData, dataDir, hostRunning)
+		hostLacksMuster, datadir.RecoveryFile, hostPrepared, hostHasData, dataDir, hostRunning)
 }
 
 // resetIndex finds the index in the error of a rejected ACL bootstrap, whose text is part of the API.
@@ -206,8 +206,8 @@ func (c *recovery) checkHosts(recorded bool) (resumed bool, err error) {
 			resumed = recorded && (status == hostPrepared || status == hostHasData)
 		}
 		switch {
-		case status == hostOutdated:
-			return false, fmt.Errorf("%s has no release of Muster that can start from a snapshot; install this release's package there", name)
+		case status == hostLacksMuster:
+			return false, fmt.Errorf("Muster is not installed on %s; install this release's package there", name)
 		case status == hostPrepared && name != c.first:
 			return false, fmt.Errorf("%s is prepared for another recovery, and would lead a second cluster; delete %s/%s there", name, dataDir, datadir.RecoveryFile)
 		case resumed:
@@ -232,7 +232,7 @@ func (c *recovery) checkHosts(recorded bool) (resumed bool, err error) {
 // probe returns the exit status of probeScript on a host.
 func (c *recovery) probe(name string) (int, error) {
 	err := runOn(c.streams, name, probeScript(), nil)
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() >= hostOutdated && exit.ExitCode() <= hostRunning {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() >= hostLacksMuster && exit.ExitCode() <= hostRunning {
 		return exit.ExitCode(), nil
 	}
 	if err != nil {

@@ -29,7 +29,7 @@ func writeSnapshot(t *testing.T, path string, meta state.ArchiveMeta) {
 }
 
 // lostServers generates a cluster directory, and fakes hosts that run SSH scripts with the data
-// directory hosts/NAME. A file named down, old, running or full in that directory simulates the
+// directory hosts/NAME. A file named down, running or full in that directory simulates the
 // corresponding fault. Commands that change a host are logged to the file "changes".
 func lostServers(t *testing.T) {
 	fakeSSH(t, `[ ! -e hosts/$host/down ] || exit 255
@@ -38,7 +38,6 @@ host=$host exec sh -c "$(printf %s "$script" | sed "s|/var/lib/muster|hosts/$hos
 		"sudo":      `exec "$@"`,
 		"systemctl": `if [ "$1" = enable ]; then echo start $host >> changes; else test -e hosts/$host/running; fi`,
 		"muster": `case "$*" in
-*" -h") [ -e hosts/$host/old ] || echo -check -snapshot ;;
 *" -check "*) ;;
 "setup host "*) echo install $host >> changes ;;
 *) [ ! -e hosts/$host/full ] && cp "${4#*=}" $6/recovery.snap && echo prepare $host >> changes ;;
@@ -70,7 +69,6 @@ func TestRecoverPreparesOnlyLostServers(t *testing.T) {
 		"first survives":     {script: "touch hosts/a/raft/raft.db", refusal: "a has Raft data"},
 		"running":            {script: "touch hosts/b/running", refusal: "running on b"},
 		"old host":           {listening: "127.0.0.2", refusal: "b still answers"},
-		"old release":        {script: "touch hosts/c/old", refusal: "c has no release"},
 		"unreachable":        {script: "touch hosts/c/down", refusal: "cannot examine the server c"},
 		"skipped":            {script: "touch hosts/a/down", skip: "a", changes: "install b\nprepare b\n"},
 		"skipped but alive":  {skip: "a", listening: "127.0.0.1", refusal: "a still answers"},

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net/http"
 	"os"
 	"slices"
 	"time"
@@ -221,9 +220,6 @@ func endDrains(ctx context.Context, server endpoint, name string) error {
 		return err
 	}
 	drains, err := agent.Drains(ctx)
-	if status, _ := errors.AsType[api.StatusError](err); status.Code == http.StatusNotFound { // the server's release has no drains
-		return nil
-	}
 	for _, drain := range drains {
 		if !catalog.SameName(drain.Node, name) {
 			continue

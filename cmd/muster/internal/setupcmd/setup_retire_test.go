@@ -17,10 +17,9 @@ func TestRetirementEndsTheDrainsOfOneHost(t *testing.T) {
 		requests      []string
 		fails         bool
 	}{
-		"drains":                   {clitest.Response{Body: drains}, clitest.Response{Body: "{}"}, []string{list, ofNode, ofInstance}, false},
-		"a release without drains": {clitest.Response{Status: http.StatusNotFound}, clitest.Response{}, []string{list}, false},
-		"no list":                  {clitest.Response{Status: http.StatusForbidden}, clitest.Response{}, []string{list}, true},
-		"a refusal":                {clitest.Response{Body: drains}, clitest.Response{Status: http.StatusForbidden}, []string{list, ofNode}, true},
+		"drains":    {clitest.Response{Body: drains}, clitest.Response{Body: "{}"}, []string{list, ofNode, ofInstance}, false},
+		"no list":   {clitest.Response{Status: http.StatusForbidden}, clitest.Response{}, []string{list}, true},
+		"a refusal": {clitest.Response{Body: drains}, clitest.Response{Status: http.StatusForbidden}, []string{list, ofNode}, true},
 	} {
 		stub := clitest.NewAgent(t, map[string]clitest.Response{list: c.listed, ofNode: c.ended, ofInstance: c.ended})
 		err := endDrains(t.Context(), endpoint{url: stub.Server.URL, token: os.DevNull}, "app")

@@ -61,7 +61,7 @@ func (r *restoreRunner) requestDryRun(ctx context.Context, config *api.Config, a
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxReportBytes))
 	switch {
 	case response.StatusCode == http.StatusNotFound:
-		return errors.New("the agent does not support -dry-run; it and the leader need a release after 0.6")
+		return errors.New("-dry-run requires an agent that runs Muster")
 	case response.StatusCode != http.StatusOK:
 		return api.StatusError{Code: response.StatusCode, Body: string(bytes.TrimSpace(body))}
 	case err != nil:

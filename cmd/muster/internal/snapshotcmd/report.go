@@ -30,8 +30,8 @@ type undoneToken struct{ AccessorID, Description, Node, Service string }
 type restoreTransport struct {
 	http.RoundTripper
 	discardStores, discardRegistrations, reviveTokens bool
-	// report is the decoded response. It stays nil if the agent runs an earlier release that sends
-	// no report.
+	// report is the decoded response. It stays nil if the agent is a Consul agent, which sends no
+	// report.
 	report *restoreReport
 }
 
@@ -69,17 +69,11 @@ func (t *restoreTransport) addOptions(query url.Values) {
 // have changed since the snapshot.
 func (t *restoreTransport) printReport(w io.Writer) {
 	r := t.report
-	if t.reviveTokens && (r == nil || (r.OmittedTokenCount == nil && r.RevivedTokenCount == 0)) {
-		fmt.Fprintln(w, "Warning: the agent runs an earlier release and ignores -revive-tokens; if the servers are upgraded, restore at one of them.")
+	if r == nil {
+		return
 	}
-	switch {
-	case r == nil && t.discardRegistrations:
-		fmt.Fprintln(w, "Warning: the agent runs an earlier release and ignores -discard-registrations; if the servers are upgraded, restore at one of them.")
-		return
-	case r == nil:
-		return
-	case !r.RegistrationsKept && !t.discardRegistrations:
-		fmt.Fprintln(w, "Warning: the current registrations were discarded, because some server runs an earlier release. Applications on shared nodes must register again.")
+	if t.reviveTokens && r.OmittedTokenCount == nil && r.RevivedTokenCount == 0 {
+		fmt.Fprintln(w, "Warning: the agent runs an earlier release and ignores -revive-tokens; if the servers are upgraded, restore at one of them.")
 	}
 	count := func(what string, n int) {
 		if n > 0 {

@@ -18,9 +18,8 @@ func TestRestoreReport(t *testing.T) {
 			"Deleted ACL tokens not restored: 1\n  7a01 \"CI\"\nThese tokens were deleted after the snapshot. To make them valid again, restore with -revive-tokens."},
 		{"false", "", `{"RegistrationsKept":true,"OmittedTokenCount":0,"KeptTokenCount":1,"KeptTokens":[{"AccessorID":"9c44"}]}`,
 			"Current management tokens kept: 1\n  9c44 \"\"\n"},
-		{"false", "", `{}`, "the current registrations were discarded"},
 		{"true", "discard-registrations=true&", `{}`, ""},
-		{"true", "discard-registrations=true&", ``, "ignores -discard-registrations"},
+		{"true", "discard-registrations=true&", ``, ""},
 	} {
 		stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot?" + test.query + "report=true": {Body: test.report}})
 		runLine("", "snapshot", "restore", "-discard-registrations="+test.discard, "-http-addr="+stub.Address(), newFile(t, "x.snap", archiveOf(t, "a"))).
@@ -46,7 +45,7 @@ func TestDryRun(t *testing.T) {
 	}{
 		{clitest.Response{Body: `{"UndoneTokenCount":1,"UndoneTokens":[{"AccessorID":"2bd2"}]}`},
 			clitest.Want{Out: "Dry run: the snapshot can be restored. Nothing was changed.\nACL tokens undone: 1\n  2bd2 \"\"\n"}},
-		{clitest.Response{Status: 404}, clitest.Want{Err: "nothing was changed: the agent does not support -dry-run", Code: 1}},
+		{clitest.Response{Status: 404}, clitest.Want{Err: "nothing was changed: -dry-run requires an agent that runs Muster", Code: 1}},
 		{clitest.Response{Status: 403, Body: "Permission denied"}, clitest.Want{Err: "403 (Permission denied)", Code: 1}},
 	} {
 		stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot/dry-run?dc=dc2&discard-registrations=true": test.response})

@@ -109,8 +109,8 @@ func respond(conn net.Conn, reload func() (config.Report, error)) {
 	_ = json.NewEncoder(conn).Encode(r) // the client reports an error if no result arrives
 }
 
-// Reload reloads the agent with the given process ID. An agent without a socket, such as one that still runs
-// an earlier release after a package upgrade, gets SIGHUP instead, and the report is nil.
+// Reload reloads the agent with the given process ID. An agent without a socket, such as one whose
+// unit has no runtime directory, gets SIGHUP instead, and the report is nil.
 func Reload(pid int) (*config.Report, error) {
 	path := socketPath(pid)
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {

@@ -16,7 +16,7 @@ const (
 	// command deletes the file.
 	//
 	// Without the file, the unit closes the sockets and pauses. That default also covers a missing
-	// binary, and an earlier release that cannot bind its ports while systemd holds them.
+	// binary.
 	quickRestartFile = "restart-at-once"
 	// shortRunsFile has one byte for each consecutive run that has neither lasted for stableTime nor stopped cleanly.
 	shortRunsFile = "short-runs"
