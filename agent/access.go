@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/agent/access"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
@@ -138,7 +140,7 @@ func (a *accessControl) forLeader(running func() *config.Config) *leader.Access 
 		Management: func() string { return running().ACL.InitialManagement },
 		Agents:     func() map[string]string { return running().ACL.InitialAgents },
 		Datacenter: a.config.Datacenter,
-		NewID:      func() string { return datadir.NewUUID().String() },
+		NewID:      uuid.NewString,
 	}
 }
 

@@ -1,11 +1,12 @@
 package api
 
 import (
-	"crypto/rand"
 	"fmt"
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/google/uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -34,7 +35,7 @@ func bootstrap(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	created, err := c.writeRow(&acl.Bootstrap{Token: acl.ManagementToken(newUUID(), secret, "Bootstrap Token (Global Management)", time.Now().UnixNano())})
+	created, err := c.writeRow(&acl.Bootstrap{Token: acl.ManagementToken(uuid.NewString(), secret, "Bootstrap Token (Global Management)", time.Now().UnixNano())})
 	if err != nil {
 		return nil, err
 	}
@@ -165,20 +166,12 @@ func serveOne[Row, Shown any](c *call, q any, show func(*Row) Shown, missing err
 	return show(row), nil
 }
 
-// newUUID returns a random UUID (RFC 9562, section 5.4).
-func newUUID() string {
-	var u [16]byte
-	_, _ = rand.Read(u[:]) // it never fails
-	u[6], u[8] = u[6]&0x0f|0x40, u[8]&0x3f|0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
-}
-
 // newSecret returns the token secret that the client chose, or a random secret if chosen is empty.
 // A chosen secret must be a UUID, because a short secret could be guessed.
 func newSecret(chosen string) (acl.Secret, error) {
 	switch {
 	case chosen == "":
-		return acl.Secret(newUUID()), nil
+		return acl.Secret(uuid.NewString()), nil
 	case !acl.IsUUID(strings.ToLower(chosen)):
 		return "", &mvcc.Error{Code: mvcc.Invalid, Text: "Invalid Token: SecretID - not a valid UUID"}
 	}

@@ -3,6 +3,8 @@ package api
 import (
 	"net/http"
 
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
@@ -47,7 +49,7 @@ func createBindingRule(c *call) (any, error) {
 	if body.ID != "" {
 		return nil, badRequest("Cannot specify the ID when creating a new binding rule")
 	}
-	return c.setRule(body, newUUID(), true)
+	return c.setRule(body, uuid.NewString(), true)
 }
 
 func updateBindingRule(c *call) (any, error) {

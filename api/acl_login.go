@@ -3,6 +3,8 @@ package api
 import (
 	"net/http"
 
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -22,7 +24,7 @@ func logIn(c *call) (any, error) {
 		return nil, badRequest("AuthMethod and BearerToken must be set")
 	}
 	created, err := c.writeRow(&acl.Login{AuthMethod: body.AuthMethod, Proof: acl.Secret(body.BearerToken), Meta: body.Meta,
-		Accessor: newUUID(), Secret: acl.Secret(newUUID())})
+		Accessor: uuid.NewString(), Secret: acl.Secret(uuid.NewString())})
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,8 @@ package api
 import (
 	"net/http"
 
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
@@ -35,7 +37,7 @@ func createPolicy(c *call) (any, error) {
 	if body.ID != "" {
 		return nil, badRequest("Cannot specify the ID when creating a new policy")
 	}
-	return c.setPolicy(body, newUUID(), true)
+	return c.setPolicy(body, uuid.NewString(), true)
 }
 
 func updatePolicy(c *call) (any, error) {

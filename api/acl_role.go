@@ -3,6 +3,8 @@ package api
 import (
 	"net/http"
 
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
@@ -36,7 +38,7 @@ func createRole(c *call) (any, error) {
 	if body.ID != "" {
 		return nil, badRequest("Cannot specify the ID when creating a new role")
 	}
-	return c.setRole(body, newUUID(), true)
+	return c.setRole(body, uuid.NewString(), true)
 }
 
 func updateRole(c *call) (any, error) {

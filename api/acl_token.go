@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -62,7 +64,7 @@ func createToken(c *call) (any, error) {
 	stored := body.token()
 	stored.CreatedAt = now.UnixNano()
 	if stored.Accessor == "" {
-		stored.Accessor = newUUID()
+		stored.Accessor = uuid.NewString()
 	}
 	stored.Secret, err = newSecret(body.SecretID)
 	if err != nil {
@@ -126,7 +128,7 @@ func cloneToken(c *call) (any, error) {
 		return nil, badRequestAs500("Cannot clone a token created from an auth method")
 	}
 	clone := *source
-	clone.Accessor, clone.Secret, clone.CreatedAt = newUUID(), acl.Secret(newUUID()), time.Now().UnixNano()
+	clone.Accessor, clone.Secret, clone.CreatedAt = uuid.NewString(), acl.Secret(uuid.NewString()), time.Now().UnixNano()
 	if body.Description != "" {
 		clone.Description = body.Description
 	}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
@@ -105,7 +107,7 @@ func createQuery(c *call) (any, error) {
 	if body.ID != "" {
 		return nil, badRequestAs500("ID must be empty when creating a new prepared query")
 	}
-	id := newUUID()
+	id := uuid.NewString()
 	if _, err := c.apply(c.datacenter(), &prepared.Create{Query: body.query(id)}); err != nil {
 		return nil, err
 	}

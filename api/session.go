@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -92,7 +94,7 @@ func createSession(c *call) (any, error) {
 	if err := session.CheckTTL(body.TTL, c.h.Config.MinSessionTTL); err != nil {
 		return nil, err
 	}
-	s := session.Session{ID: newUUID(), Name: body.Name, Node: body.Node, LockDelay: time.Duration(body.LockDelay), Behavior: body.Behavior,
+	s := session.Session{ID: uuid.NewString(), Name: body.Name, Node: body.Node, LockDelay: time.Duration(body.LockDelay), Behavior: body.Behavior,
 		TTL: body.TTL, Checks: body.Checks, NodeChecks: body.NodeChecks}
 	for _, check := range body.ServiceChecks {
 		s.ServiceChecks = append(s.ServiceChecks, session.Check(check))

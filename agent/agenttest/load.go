@@ -17,8 +17,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"github.com/muster-sd/muster/agent/errno"
 )
 
 const (
@@ -434,7 +432,7 @@ func outcomeOf(err error) Outcome {
 	switch {
 	case err == nil:
 		return Done
-	case errno.Is(err, syscall.ECONNREFUSED):
+	case errors.Is(err, syscall.ECONNREFUSED):
 		return Refused
 	case !errors.As(err, &refused):
 		return Unknown

@@ -85,8 +85,8 @@ func TestBadHCL(t *testing.T) {
 		{"text left open", "a = \"x\nb = 1", `f.hcl:1:7: HCL: literal not terminated`},
 		{"heredoc left open", "a = <<EOF\nx\n", `HCL: heredoc not terminated`},
 		{"comment left open", "a = 1 /* x", `HCL: comment not terminated`},
-		{"NUL byte", "a = 1\x00", `f.hcl:1:6: unexpected NUL byte`},
-		{"not UTF-8", "a = 1\nb = \"\xff\"", `f.hcl:2:6: the text is not UTF-8`},
+		{"NUL byte", "a = 1\x00", `f.hcl:1:6: HCL: unexpected null character`},
+		{"not UTF-8", "a = 1\nb = \"\xff\"", `f.hcl: the text is not UTF-8`},
 		{"escape that is not UTF-8", `a = "\xff"`, `f.hcl:1:5: HCL: expected a string with valid escape sequences`},
 		{"nested too deep", "a = " + strings.Repeat("[", MaxDepth+1), `nested more than 64 levels deep`},
 		{"labels too deep", strings.Repeat("a ", MaxDepth+2) + "{}", `nested more than 64 levels deep`},
@@ -146,7 +146,7 @@ func TestBadJSON(t *testing.T) {
 		{"word", `{"a": yes}`, `f.json:1:7: JSON: invalid character 'y'`},
 		{"list that ends with a brace", `{"a": [1}`, `f.json:1:9: JSON: invalid character '}'`},
 		{"half a surrogate pair", `{"a": "\ud800"}`, `f.json:1:7: the string contains an unpaired surrogate`},
-		{"not UTF-8", "{\"a\": \"\xff\"}", `f.json:1:8: the text is not UTF-8`},
+		{"not UTF-8", "{\"a\": \"\xff\"}", `f.json: the text is not UTF-8`},
 		{"nested too deep", `{"a": ` + strings.Repeat("[", MaxDepth+1), `nested more than 64 levels deep`},
 	}
 	for _, test := range tests {

@@ -1,7 +1,10 @@
 package config
 
 import (
+	"slices"
 	"strings"
+
+	"github.com/agnivade/levenshtein"
 )
 
 // shape is the set of keys that an object may have, by their lower-case names.
@@ -95,32 +98,18 @@ func squash(name string) string {
 	return strings.ToLower(strings.NewReplacer("_", "", "-", "", ".", "").Replace(name))
 }
 
-// editDistance returns the number of insertions, deletions, substitutions and swaps of adjacent
-// bytes that turn a into b. If a string is much longer than any key, it returns a large distance
-// without computing it.
+// editDistance returns the number of insertions, deletions and substitutions that turn a into b. A
+// single swap of two letters counts as one edit. If a string is much longer than any key,
+// editDistance returns a large distance without computing it.
 func editDistance(a, b string) int {
 	const longest = 64
 	if len(a) > longest || len(b) > longest {
 		return longest
 	}
-	var before, last []int
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
+	d := levenshtein.ComputeDistance(a, b)
+	letters := func(s string) []byte { return slices.Sorted(slices.Values([]byte(s))) }
+	if d == 2 && slices.Equal(letters(a), letters(b)) {
+		return 1 // a swap, as in "prot", which would otherwise be too far from a short key
 	}
-	for i := 1; i <= len(a); i++ {
-		before, last, row = last, row, make([]int, len(b)+1)
-		row[0] = i
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			row[j] = min(last[j]+1, row[j-1]+1, last[j-1]+cost)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				row[j] = min(row[j], before[j-2]+1)
-			}
-		}
-	}
-	return row[len(b)]
+	return d
 }

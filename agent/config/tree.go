@@ -192,8 +192,8 @@ func parse(file, format string, text []byte) (*node, error) {
 		return nil, fmt.Errorf("%s: %d bytes exceed the limit of %d for a configuration file", file, len(text), MaxFileSize)
 	}
 	text, err := charset.Decode(text)
-	if fault, ok := errors.AsType[*charset.Error](err); ok {
-		return nil, positionError{Pos{file, fault.Line, fault.Column}, fault.Text}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	trimmed := bytes.TrimSpace(text)
 	switch {

@@ -3,6 +3,7 @@
 package datadir
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,7 +11,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
+
+	"github.com/gofrs/flock"
 
 	"github.com/muster-sd/muster/agent/charset"
 	"github.com/muster-sd/muster/agent/files"
@@ -39,7 +41,7 @@ const ArchivePattern = archive + tempSuffix
 // Dir is a data directory whose lock this agent holds.
 type Dir struct {
 	path   string
-	lock   *os.File // nil between [OpenClient] and [Dir.Claim]
+	lock   *dirLock // nil between [OpenClient] and [Dir.Claim]
 	shared bool     // whether the directory was taken over from a Consul client
 }
 
@@ -132,29 +134,33 @@ func holdsAnything(path string) bool {
 	return false
 }
 
+// dirLock is the open lock file of a data directory, and the lock on that file.
+type dirLock struct {
+	*os.File
+	held *flock.Flock
+}
+
+// Close closes the file, and releases the lock.
+func (l *dirLock) Close() error { return errors.Join(l.File.Close(), l.held.Close()) }
+
 // lockDir takes the lock of the directory. The kernel releases it when the process ends,
 // even if it is killed.
-func lockDir(path string) (*os.File, error) {
+func lockDir(path string) (*dirLock, error) {
 	name := filepath.Join(path, lockFile)
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("cannot write to the data directory: %w", err)
 	}
-	deadline := time.Now().Add(lockTimeout)
-	for {
-		taken, err := tryLock(f)
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("cannot lock %s: %w", name, err), f.Close())
-		}
-		if taken {
-			return f, nil
-		}
-		if time.Now().After(deadline) {
-			return nil, errors.Join(fmt.Errorf("the data directory %s is in use by another agent, which holds %s", path, name), f.Close())
-		}
-		timer := time.NewTimer(lockRetry)
-		<-timer.C
+	ctx, cancel := context.WithTimeout(context.Background(), lockTimeout)
+	defer cancel()
+	lock := flock.New(name, flock.SetFlag(os.O_RDWR)) // NFS locks only files that are open for writing
+	switch _, err := lock.TryLockContext(ctx, lockRetry); {
+	case errors.Is(err, context.DeadlineExceeded):
+		return nil, errors.Join(fmt.Errorf("the data directory %s is in use by another agent, which holds %s", path, name), f.Close())
+	case err != nil:
+		return nil, errors.Join(fmt.Errorf("cannot lock %s: %w", name, err), f.Close())
 	}
+	return &dirLock{f, lock}, nil
 }
 
 // isUnfinished reports whether name is a temporary file that a crash may have left behind, either

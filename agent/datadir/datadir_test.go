@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog/acl"
 )
@@ -232,7 +234,7 @@ func TestNodeID(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := &Dir{path: folder(t, c.files)}
-			id, err := d.NodeID(c.configured, func() (string, error) { return NewUUID().String(), nil })
+			id, err := d.NodeID(c.configured, func() (string, error) { return uuid.NewString(), nil })
 			if err != nil {
 				id = err.Error()
 			}
@@ -261,7 +263,7 @@ func TestNodeID(t *testing.T) {
 }
 
 func TestUUIDs(t *testing.T) {
-	a, b := NewUUID().String(), NewUUID().String()
+	a, b := uuid.NewString(), uuid.NewString()
 	if a == b || !acl.IsUUID(a) || a[14] != '4' || !strings.ContainsRune("89ab", rune(a[19])) {
 		t.Errorf("got %s and %s, want two random UUIDs of version 4", a, b)
 	}

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"strings"
 
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/agent/host"
 	"github.com/muster-sd/muster/catalog/acl"
 )
@@ -16,7 +18,7 @@ func NewNodeID(ofHost bool, logger *slog.Logger) (string, error) {
 	if ofHost {
 		return hostNodeID(host.MachineIDs(), logger.Info)
 	}
-	return NewUUID().String(), nil
+	return uuid.NewString(), nil
 }
 
 // hostNodeID derives a node ID from the first usable machine ID. It hashes the machine ID, because
@@ -32,7 +34,7 @@ func hostNodeID(ids []host.MachineID, log func(string, ...any)) (string, error) 
 		}
 		log("Derived the node ID from the host ID", "from", id.From)
 		sum := sha512.Sum512([]byte(text))
-		return UUID(sum[:16]).String(), nil
+		return uuid.UUID(sum[:16]).String(), nil
 	}
 	return "", errors.New("disable_host_node_id = false, but this host has no ID from which to derive the node ID: set node_id or remove the setting")
 }

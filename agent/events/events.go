@@ -10,7 +10,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -57,7 +58,7 @@ func New(cfg Config) *Log {
 // Fire validates an event and broadcasts it to all agents. It returns the event with its newly
 // assigned ID.
 func (l *Log) Fire(e api.Event) (*api.Event, error) {
-	id := datadir.NewUUID()
+	id := uuid.New()
 	e.ID, e.Version, e.LTime = id.String(), version, 0
 	payload := encode(id, &e)
 	if len(payload) > api.MaxEventSize {

@@ -8,7 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog"
 )
@@ -129,7 +130,7 @@ func TestRefusedEvents(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	id := datadir.UUID{1, 2, 3}
+	id := uuid.UUID{1, 2, 3}
 	f.Add(encode(id, &api.Event{Name: "deploy", Payload: []byte("build 42"), NodeFilter: "a", ServiceFilter: "b", TagFilter: "c"}))
 	f.Add([]byte{formatVersion})
 	f.Add([]byte{2, 0})
@@ -138,7 +139,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := decode(encode(datadir.UUID(b[1:17]), e))
+		again, err := decode(encode(uuid.UUID(b[1:17]), e))
 		if err != nil || !reflect.DeepEqual(e, again) {
 			t.Errorf("%+v became %+v, %v", e, again, err)
 		}

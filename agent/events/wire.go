@@ -5,7 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/api"
 )
 
@@ -15,7 +16,7 @@ import (
 const formatVersion = 1
 
 // encode returns the gossip encoding of an event. See [formatVersion].
-func encode(id datadir.UUID, e *api.Event) []byte {
+func encode(id uuid.UUID, e *api.Event) []byte {
 	b := append([]byte{formatVersion}, id[:]...)
 	for _, part := range []string{e.Name, string(e.Payload), e.NodeFilter, e.ServiceFilter, e.TagFilter} {
 		b = binary.AppendUvarint(b, uint64(len(part)))
@@ -29,7 +30,7 @@ func decode(b []byte) (*api.Event, error) {
 	if len(b) == 0 || b[0] != formatVersion {
 		return nil, fmt.Errorf("unsupported event format: % x", b[:min(1, len(b))])
 	}
-	var id datadir.UUID
+	var id uuid.UUID
 	if len(b) < 1+len(id) {
 		return nil, errTruncated
 	}

@@ -1,13 +1,13 @@
 package gossip
 
 import (
+	"errors"
 	"net"
 	"net/netip"
 	"syscall"
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/errno"
 )
 
 // pingsPerProbe is the number of pings that a member gets after its connection broke, before it is
@@ -94,7 +94,7 @@ func (d *crashDetector) refuses(at netip.AddrPort) bool {
 	if err == nil {
 		_ = conn.Close()
 	}
-	return errno.Is(err, syscall.ECONNREFUSED)
+	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
 // askServers asks the other live servers to check the member too.

@@ -60,7 +60,7 @@ func TestWritesOnFullDisk(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second) // in virtual time
 		_, err = apply(t.Context(), b, &kv.Set{Key: "refused"})
-		if mvcc.CodeOf(err) != mvcc.DiskFull || !strings.Contains(err.Error(), dir+" has 0.0 MiB free, and a reserve of 8.0 MiB") {
+		if mvcc.CodeOf(err) != mvcc.DiskFull || !strings.Contains(err.Error(), "B free, and a reserve of 8.0 MiB") {
 			t.Errorf("a write: %v", err)
 		}
 		for _, mode := range []mvcc.Mode{mvcc.Default, mvcc.Consistent, mvcc.Stale} {

@@ -7,13 +7,12 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"google.golang.org/grpc/mem"
-
-	"github.com/muster-sd/muster/agent/errno"
 )
 
 // This file detects unresponsive servers. A stopped process or a hung machine keeps its connections
@@ -148,11 +147,11 @@ func breakCause(err error) string {
 		return "this agent closed it, usually because the server was marked as failed"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return "the server closed it"
-	case errno.Is(err, syscall.ECONNRESET), errno.Is(err, syscall.EPIPE):
+	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
 		return "the server reset it"
-	case errors.Is(err, os.ErrDeadlineExceeded), errno.Is(err, syscall.ETIMEDOUT):
+	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, syscall.ETIMEDOUT):
 		return "it timed out"
-	case errno.Is(err, syscall.EHOSTUNREACH), errno.Is(err, syscall.ENETUNREACH):
+	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
 		return "the server is unreachable"
 	}
 	return err.Error()
@@ -172,7 +171,7 @@ func breakCauseOfText(text string) string {
 		{"network is unreachable", breakCause(syscall.ENETUNREACH)},
 		{"EOF", breakCause(io.EOF)},
 	} {
-		if errno.Mentions(text, known.part) {
+		if strings.Contains(text, known.part) {
 			return known.words
 		}
 	}

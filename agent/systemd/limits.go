@@ -14,7 +14,4 @@ const (
 	// sendLimit is the timeout for sending one message. A write blocks if the service manager hangs
 	// and its socket fills up.
 	sendLimit = time.Second
-	// maxWatchdog is the longest watchdog interval that is used. Longer ones, such as
-	// systemd's "infinity", are shortened to it.
-	maxWatchdog = 24 * time.Hour
 )

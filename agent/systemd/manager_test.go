@@ -139,7 +139,7 @@ func TestServiceManagerFromTheEnvironment(t *testing.T) {
 		{filepath.Join(folder, "d"), "30000000", "1", 0},
 		{filepath.Join(folder, "e"), "0", own, 0},
 		{filepath.Join(folder, "f"), "soon", own, 0},
-		{filepath.Join(folder, "g"), "9223372036854775807", own, maxWatchdog},
+		{filepath.Join(folder, "g"), "9223372036854775807", own, 0},
 	} {
 		socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: c.socket, Net: "unixgram"})
 		if err != nil {

@@ -6,8 +6,6 @@ import (
 	"net/netip"
 	"syscall"
 	"time"
-
-	"github.com/muster-sd/muster/agent/errno"
 )
 
 // closedPort returns the address of a failed connection attempt if err proves that nothing listens
@@ -15,7 +13,7 @@ import (
 // returns the zero value. A timeout proves nothing, because the application may only be overloaded.
 func closedPort(err error) netip.AddrPort {
 	failed, ok := errors.AsType[*net.OpError](err)
-	if !ok || failed.Op != "dial" || failed.Addr == nil || !(errno.Is(err, syscall.ECONNREFUSED) || errno.Is(err, syscall.EHOSTUNREACH)) {
+	if !ok || failed.Op != "dial" || failed.Addr == nil || !(errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.EHOSTUNREACH)) {
 		return netip.AddrPort{}
 	}
 	addr, _ := netip.ParseAddrPort(failed.Addr.String()) // the zero value for a Unix socket

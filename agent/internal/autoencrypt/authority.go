@@ -14,8 +14,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/agent/certs"
-	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/state"
 )
 
@@ -32,7 +33,7 @@ func generateCA() (*state.CreateCA, error) {
 	if err != nil {
 		return nil, err
 	}
-	id, now := datadir.NewUUID().String(), time.Now()
+	id, now := uuid.NewString(), time.Now()
 	root := &x509.Certificate{
 		SerialNumber: big.NewInt(1), // a fixed serial is fine, as the subject is unique
 		Subject:      pkix.Name{CommonName: certs.AutoEncryptCA + id},

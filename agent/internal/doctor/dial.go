@@ -6,7 +6,6 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/muster-sd/muster/agent/errno"
 	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/rpc"
 )
@@ -62,7 +61,7 @@ func dialCause(fault dialFault, text string) cause {
 
 func isOneOf(targets ...error) func(error) bool {
 	return func(err error) bool {
-		return slices.ContainsFunc(targets, func(target error) bool { return errno.Is(err, target) })
+		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
-	"github.com/muster-sd/muster/agent/errno"
 )
 
 // probeHost examines the agent's configuration files, data directory, TLS files and backup job. It
@@ -176,7 +175,7 @@ func (p *Prober) probeDataDir() []Fault {
 		}
 	}
 	switch free, total := diskSpace(root); {
-	case errno.Is(err, syscall.ENOSPC), errno.Is(err, syscall.EDQUOT):
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return faultOf(kindDiskFull, err)
 	case err != nil:
 		return faultOf(kindUnwritable, err)

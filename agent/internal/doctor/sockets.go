@@ -14,8 +14,6 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-
-	"github.com/muster-sd/muster/agent/errno"
 )
 
 // hostNetwork describes the host's listening sockets and IP addresses. The data comes from the
@@ -113,7 +111,7 @@ func probeListeners(ctx context.Context, addrs []net.Addr) []Fault {
 			switch {
 			case err == nil:
 				_ = conn.Close()
-			case errno.Is(err, syscall.EADDRNOTAVAIL):
+			case errors.Is(err, syscall.EADDRNOTAVAIL):
 				faults[i] = faultOf(kindPortsOut, err)
 			default:
 				faults[i] = faultOf(kindPortBlocked, err)

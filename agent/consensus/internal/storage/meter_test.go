@@ -74,7 +74,7 @@ func TestSharedMeasurementCountsEveryCommand(t *testing.T) {
 		}
 		callers.Wait()
 		if guard.left != 6*mebi {
-			t.Errorf("%s are left, want 6 MiB", mebibytes(guard.left))
+			t.Errorf("%s are left, want 6 MiB", byteSize(guard.left))
 		}
 	})
 }

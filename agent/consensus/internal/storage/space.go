@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // Space describes a file system, in bytes.
@@ -56,10 +58,10 @@ func (r *spaceGuard) admit(bytes, inFlight int) error {
 	}
 	pending := ""
 	if seen.Free >= reserve {
-		pending = fmt.Sprintf(", and writes of %s are in progress", mebibytes(unwritten))
+		pending = fmt.Sprintf(", and writes of %s are in progress", byteSize(unwritten))
 	}
 	return fmt.Errorf("%w%s: %s has %s free, and a reserve of %s is kept for Raft metadata and snapshots%s; writes resume automatically when space is available",
-		ErrFull, r.where(), r.dir, mebibytes(seen.Free), mebibytes(reserve), pending)
+		ErrFull, r.where(), r.dir, byteSize(seen.Free), byteSize(reserve), pending)
 }
 
 // take deducts bytes from the space that the last measurement has left, and reports whether that
@@ -107,8 +109,8 @@ func (r *spaceGuard) admitSnapshot() error {
 	if seen.Free >= floor {
 		return nil
 	}
-	return fmt.Errorf("%w for a snapshot%s: %s has %s free, and %s are kept for the log", ErrFull, r.where(), r.dir, mebibytes(seen.Free), mebibytes(floor))
+	return fmt.Errorf("%w for a snapshot%s: %s has %s free, and %s are kept for the log", ErrFull, r.where(), r.dir, byteSize(seen.Free), byteSize(floor))
 }
 
-// mebibytes formats a size for messages.
-func mebibytes(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20)) }
+// byteSize formats a size for messages.
+func byteSize(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }

@@ -29,11 +29,11 @@ func TestAdmit(t *testing.T) {
 	}{
 		{"plenty", 100, 1000, 1, 1, nil, ""},
 		{"just enough", 65, 1000, 1, 1, nil, ""},
-		{"under the reserve", 60, 1000, 0, 0, nil, "too little disk space on server n1: /data/raft has 60.0 MiB free, and a reserve of 64.0 MiB is kept"},
+		{"under the reserve", 60, 1000, 0, 0, nil, "too little disk space on server n1: /data/raft has 60 MiB free, and a reserve of 64 MiB is kept"},
 		{"it would go under the reserve", 65, 1000, 2, 2, nil, "writes of 2.0 MiB are in progress"},
-		{"others will go under the reserve", 100, 1000, 1, 40, nil, "writes of 40.0 MiB are in progress"},
+		{"others will go under the reserve", 100, 1000, 1, 40, nil, "writes of 40 MiB are in progress"},
 		{"a small disk", 20, 40, 1, 1, nil, ""},
-		{"a small disk is full", 9, 40, 0, 0, nil, "a reserve of 10.0 MiB"},
+		{"a small disk is full", 9, 40, 0, 0, nil, "a reserve of 10 MiB"},
 		{"no answer", 0, 0, 1, 1, errors.New("unknown"), ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {

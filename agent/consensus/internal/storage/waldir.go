@@ -19,7 +19,6 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/muster-sd/muster/agent/errno"
 	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
@@ -371,7 +370,7 @@ func (f walDir) persist(info types.SegmentInfo, last segmentEnd) error {
 	if _, err = file.ReadAt(batch, int64(last.begin)); err == nil {
 		_, err = file.WriteAt(batch, int64(last.begin))
 	}
-	if errno.Is(err, syscall.ENOSPC) && last.index == 0 {
+	if errors.Is(err, syscall.ENOSPC) && last.index == 0 {
 		// Ignore a full disk. On a copy-on-write file system, even overwriting needs free space,
 		// and a server must be able to start on a full disk.
 		err = nil

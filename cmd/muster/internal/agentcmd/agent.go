@@ -14,10 +14,11 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/journal"
+
 	"github.com/muster-sd/muster/agent"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
-	"github.com/muster-sd/muster/agent/errno"
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/logging"
 	"github.com/muster-sd/muster/agent/systemd"
@@ -215,7 +216,7 @@ func failStart(w io.Writer, err error) error {
 // printStartError prints a fatal error with the prefix that Consul uses.
 func printStartError(w io.Writer, err error) {
 	message := "==> " + err.Error()
-	if errno.Is(err, syscall.EADDRINUSE) {
+	if errors.Is(err, syscall.EADDRINUSE) {
 		message += "; stop the agent, demo or other program that listens there, or choose another port"
 	}
 	printError(w, message)
@@ -224,7 +225,7 @@ func printStartError(w io.Writer, err error) {
 // printError prints an error message. If w is connected to systemd's journal, it prefixes each line
 // with the priority for errors.
 func printError(w io.Writer, message string) {
-	if isJournal(w) {
+	if ok, _ := journal.StderrIsJournalStream(); ok && w == os.Stderr {
 		message = "<3>" + strings.ReplaceAll(message, "\n", "\n<3>")
 	}
 	fmt.Fprintln(w, message)

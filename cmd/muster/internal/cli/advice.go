@@ -9,8 +9,6 @@ import (
 	"os"
 	"strings"
 	"syscall"
-
-	"github.com/muster-sd/muster/agent/errno"
 )
 
 // NoLeader is the error message that servers return while the cluster has no leader.
@@ -169,7 +167,7 @@ auto_encrypt does this until it has obtained its first certificate.
 // isClosed reports whether the agent closed the connection before it responded.
 func isClosed(err error) bool {
 	_, ok := errors.AsType[*url.Error](err)
-	return ok && (errors.Is(err, io.EOF) || errno.Is(err, syscall.ECONNRESET) || errno.Is(err, syscall.EPIPE))
+	return ok && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
 // IsTimeout reports whether a request timed out.
@@ -188,7 +186,7 @@ func IsUnreachable(err error) bool {
 		return false
 	}
 	var lookup *net.DNSError
-	return errno.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist) || errors.As(err, &lookup)
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist) || errors.As(err, &lookup)
 }
 
 // WithAdvice attaches advice to err. If a command returns the result, the advice is printed after

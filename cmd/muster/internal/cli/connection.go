@@ -18,6 +18,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/google/uuid"
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/charset"
@@ -289,7 +290,7 @@ func trimSecret(text, where string) (string, error) {
 // ReadToken reads a file that contains only a secret.
 func ReadToken(path string) (string, error) {
 	file, err := os.Open(path)
-	if err != nil && looksLikeUUID(strings.TrimSpace(path)) {
+	if err != nil && uuid.Validate(strings.TrimSpace(path)) == nil {
 		return "", fmt.Errorf("cannot read the token file: %w; its name looks like a secret, but must be the path of a file that contains one", errors.Unwrap(err))
 	}
 	if err != nil {
@@ -305,10 +306,6 @@ func ReadToken(path string) (string, error) {
 		err = emptyFileError(path)
 	}
 	return secret, err
-}
-
-func looksLikeUUID(s string) bool {
-	return len(s) == 36 && strings.Trim(s, "0123456789abcdefABCDEF-") == ""
 }
 
 // emptyFileError reports that a token file is empty. Its value is the path of the file.

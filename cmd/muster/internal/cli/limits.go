@@ -29,8 +29,8 @@ const (
 	completionTimeout = 500 * time.Millisecond
 	// progressInterval is the delay before the first progress update, and between updates.
 	progressInterval = time.Second
-	// maxComparedName is the number of leading bytes of two names that [Closest] compares. It is
-	// enough for a whole DNS label.
+	// maxComparedName is the length in bytes of the longest name for which [Closest] looks for a
+	// similar one. No command or flag is that long.
 	maxComparedName = 64
 	// maxRedirects is the limit on the HTTP redirects of one request. It allows for proxies in
 	// front of the agent, and stops redirect loops.

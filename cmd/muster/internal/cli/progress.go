@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/mattn/go-isatty"
 )
 
@@ -18,8 +19,8 @@ func IsTerminal(stream any) bool {
 	return ok && isatty.IsTerminal(file.Fd())
 }
 
-// Megabytes formats a size in bytes as megabytes.
-func Megabytes(n int64) string { return fmt.Sprintf("%.1f MB", float64(n)/1e6) }
+// ByteSize formats a size in bytes, such as "1.2 MB".
+func ByteSize(n int64) string { return humanize.Bytes(uint64(n)) }
 
 // Progress displays the result of status once per second, if standard error is a terminal. The
 // caller must call end, which erases the line, before it prints anything else. end may be called

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"text/tabwriter"
 	"unicode"
 	"unicode/utf8"
 )
@@ -18,25 +19,20 @@ const (
 // PrintTable writes left-aligned columns, gap spaces apart, without trailing spaces. It escapes the
 // control characters in rows.
 func PrintTable(w io.Writer, rows [][]string, gap int) {
-	var widths []int
+	var text strings.Builder
+	table := tabwriter.NewWriter(&text, 0, 0, gap, ' ', 0)
 	for _, row := range rows {
-		for i, cell := range row {
-			if strings.ContainsFunc(cell, unicode.IsControl) {
+		for _, cell := range row {
+			if strings.ContainsFunc(cell, unicode.IsControl) || !utf8.ValidString(cell) {
 				cell = Printable(cell)
-				row[i] = cell
 			}
-			if i == len(widths) {
-				widths = append(widths, 0)
-			}
-			widths[i] = max(widths[i], utf8.RuneCountInString(cell))
+			fmt.Fprint(table, cell, "\t")
 		}
+		// A shorter row would end the columns that it lacks, so give it empty cells.
+		fmt.Fprintln(table, strings.Repeat("\t", max(len(rows[0])-len(row), 0)))
 	}
-	for _, row := range rows {
-		var line strings.Builder
-		for i, cell := range row {
-			line.WriteString(cell)
-			line.WriteString(strings.Repeat(" ", widths[i]-utf8.RuneCountInString(cell)+gap))
-		}
-		fmt.Fprintln(w, strings.TrimRight(line.String(), " "))
+	_ = table.Flush() // a strings.Builder cannot fail
+	for line := range strings.Lines(text.String()) {
+		fmt.Fprintln(w, strings.TrimRight(line, " \n"))
 	}
 }

@@ -120,7 +120,7 @@ func TestKVImport(t *testing.T) {
 		{name: "file with a byte-order mark", args: []string{"-"}, stdin: "\ufeff" + exported, responses: whole, requested: wholeAsked, want: clitest.Want{Out: wholeOut}},
 		{name: "file in UTF-16", args: []string{"-"}, stdin: "\xff\xfe" + strings.Join(strings.Split(exported, ""), "\x00") + "\x00", responses: whole, requested: wholeAsked, want: clitest.Want{Out: wholeOut}},
 		{name: "file in a code page", args: []string{"-"}, stdin: "[{\"key\":\"a\"},\r\n{\"key\":\"Z\xfcrich\"}]", responses: one, requested: []string{"PUT /v1/kv/a "},
-			want: clitest.Want{Out: "Imported: a\n", Err: "cannot import entry 2 of standard input: line 2, column 10: the text is not UTF-8", Code: 1}},
+			want: clitest.Want{Out: "Imported: a\n", Err: "cannot import entry 2 of standard input: the text is not UTF-8", Code: 1}},
 		{name: "nothing", args: []string{"[]"}},
 		{name: "missing file", args: []string{"@" + file + "2"}, want: clitest.Want{Err: "cannot read the data", Code: 1}},
 		{name: "no JSON", args: []string{"x"}, want: clitest.Want{Err: "cannot import entry 1 of the argument: the data is not a JSON array", Code: 1}},

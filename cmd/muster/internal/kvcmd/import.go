@@ -102,8 +102,8 @@ func (r *kvImportRunner) Run(streams cli.Streams, args []string) error {
 // name. good is the number of valid entries before it, and written is the number of keys that were
 // already written.
 func importError(err error, name string, good, written int64) error {
-	if fault, ok := errors.AsType[*charset.Error](err); ok {
-		err = fault // report the text encoding error alone, without JSON context
+	if errors.Is(err, charset.ErrNotUTF8) {
+		err = charset.ErrNotUTF8 // report the text encoding error alone, without JSON context
 	}
 	return fmt.Errorf("cannot import entry %d of %s: %w; keys already written: %d", good+1, name, err, written)
 }

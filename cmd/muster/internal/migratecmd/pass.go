@@ -111,7 +111,7 @@ func (p *pass) run(ctx context.Context, stages ...func(context.Context) error) e
 		if total := p.total.Load(); total > 0 {
 			return fmt.Sprintf("Writing: %d of %d", p.written.Load(), total)
 		}
-		return "Reading: " + cli.Megabytes(received()-before)
+		return "Reading: " + cli.ByteSize(received()-before)
 	})()
 	for _, stage := range stages {
 		if err := stage(ctx); err != nil {

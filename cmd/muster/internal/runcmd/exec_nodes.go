@@ -17,7 +17,6 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/muster-sd/muster/agent/errno"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -63,7 +62,7 @@ func (r *execRunner) follow(streams cli.Streams, session *lockSession, root stri
 		index, err := nodes.poll(options)
 		var status api.StatusError
 		switch {
-		case errno.Is(nodes.writeErr, syscall.EPIPE): // exit as if killed by SIGPIPE
+		case errors.Is(nodes.writeErr, syscall.EPIPE): // exit as if killed by SIGPIPE
 			return cli.ExitStatus(exitBrokenPipe)
 		case nodes.writeErr != nil:
 			return fmt.Errorf("cannot write to standard output: %w", cli.Cause(nodes.writeErr))

@@ -9,7 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/google/uuid"
+
 	"github.com/muster-sd/muster/agent/files"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
@@ -64,7 +65,7 @@ func secretIn(dir, path string) (string, error) {
 	if err := os.WriteFile(path+unusedSuffix, nil, 0o600); err != nil {
 		return "", err
 	}
-	secret := datadir.NewUUID().String()
+	secret := uuid.NewString()
 	if err := recordGenerated(dir, secret); err != nil {
 		return "", err
 	}

@@ -28,7 +28,7 @@ func (r *restoreRunner) preview(streams cli.Streams, config *api.Config, path st
 	defer cancel()
 	if err = r.connection.Ping(ctx, client); err == nil {
 		var sent atomic.Int64
-		end := streams.Progress(func() string { return "Sent " + cli.Megabytes(sent.Load()) })
+		end := streams.Progress(func() string { return "Sent " + cli.ByteSize(sent.Load()) })
 		err = r.requestDryRun(ctx, config, countingReader{archive, &sent})
 		end()
 	}

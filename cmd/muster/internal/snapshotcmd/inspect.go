@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/kv"
@@ -143,16 +145,10 @@ func printable(name string) string {
 	return quoted
 }
 
-// byteSize formats a size with a binary unit.
+// byteSize formats a size in binary units as one word, such as "4.4KB", so that scripts can split
+// the table at spaces.
 func byteSize(n int64) string {
-	if n < 1<<10 {
-		return strconv.FormatInt(n, 10) + "B"
-	}
-	value, units := float64(n)/(1<<10), []string{"KB", "MB", "GB"}
-	for value >= 1<<10 && len(units) > 1 {
-		value, units = value/(1<<10), units[1:]
-	}
-	return strconv.FormatFloat(value, 'f', 1, 64) + units[0]
+	return strings.NewReplacer(" ", "", "i", "").Replace(humanize.IBytes(uint64(n)))
 }
 
 // inspectionJSON is the JSON output of inspect.

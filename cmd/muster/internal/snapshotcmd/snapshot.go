@@ -76,7 +76,7 @@ func (r *saveRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	end := streams.Progress(func() string { return "Saved " + cli.Megabytes(r.connection.Received.Load()) })
+	end := streams.Progress(func() string { return "Saved " + cli.ByteSize(r.connection.Received.Load()) })
 	defer end()
 	if target == nil {
 		saved, err := r.save(streams, args[0], parts)
@@ -248,7 +248,7 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 	}
 	var sent atomic.Int64
 	end := streams.Progress(func() string {
-		return "Sent " + cli.Megabytes(sent.Load()) + "; the restore starts when the upload is complete"
+		return "Sent " + cli.ByteSize(sent.Load()) + "; the restore starts when the upload is complete"
 	})
 	err = client.Snapshot().Restore((&api.WriteOptions{}).WithContext(ctx), countingReader{archive, &sent})
 	end()

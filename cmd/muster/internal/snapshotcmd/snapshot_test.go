@@ -394,7 +394,7 @@ func TestSnapshotDecode(t *testing.T) {
 }
 
 func TestByteSize(t *testing.T) {
-	for n, want := range map[int64]string{0: "0B", 1023: "1023B", 1024: "1.0KB", 4506: "4.4KB", 5 << 20: "5.0MB", 3 << 40: "3072.0GB"} {
+	for n, want := range map[int64]string{0: "0B", 1023: "1023B", 1024: "1.0KB", 4506: "4.4KB", 5 << 20: "5.0MB", 3 << 40: "3.0TB"} {
 		if got := byteSize(n); got != want {
 			t.Errorf("%d bytes are %q, want %q", n, got, want)
 		}

@@ -1,21 +1,17 @@
 package logging
 
 import (
-	"fmt"
 	"io"
 	"log/slog"
-	"os"
-	"syscall"
+
+	sdjournal "github.com/coreos/go-systemd/v22/journal"
 )
 
 // WithPriorities wraps w, which must write to standard output, so that systemd's journal learns the
 // level of each message. If standard output is not connected to the journal, it returns w
 // unchanged.
 func WithPriorities(w io.Writer) io.Writer {
-	// A process also inherits JOURNAL_STREAM if its output is redirected. So check that the
-	// variable names the device and inode of standard output.
-	var out syscall.Stat_t
-	if syscall.Fstat(syscall.Stdout, &out) != nil || os.Getenv("JOURNAL_STREAM") != fmt.Sprintf("%d:%d", out.Dev, out.Ino) {
+	if ok, _ := sdjournal.StdoutIsJournalStream(); !ok {
 		return w
 	}
 	return journal{w}
