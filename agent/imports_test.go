@@ -53,7 +53,7 @@ var mayImport = map[layer][]layer{
 var layers = map[layer][]string{
 	base:   {"kv/mvcc"},
 	tables: {"catalog", "health", "kv", "filter", "agent/migration"},
-	utilities: {"agent/audit", "agent/backoff", "agent/charset", "agent/coalesce", "agent/errno", "agent/fair", "agent/files", "agent/incident", "internal/attempt",
+	utilities: {"agent/audit", "agent/backoff", "agent/charset", "agent/coalesce", "agent/fair", "agent/files", "agent/incident", "internal/attempt",
 		"agent/internal/segment", "agent/jsonfault", "agent/memory", "agent/parallel", "agent/tcpreset", "agent/version", "api/internal", "kv/cache"},
 	checks:      {"health/check"},
 	transport:   {"agent/certs", "agent/consensus", "agent/gossip", "agent/internal/tlsconn", "agent/internal/vfs", "agent/listen", "agent/rpc"},

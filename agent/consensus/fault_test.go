@@ -443,7 +443,7 @@ func TestTooLittleSpace(t *testing.T) {
 	remeasure(n)
 	for range 3 {
 		_, err := n.Apply(t.Context(), number(1000), ApplyOptions{})
-		if !errors.Is(err, ErrFull) || errors.Is(err, ErrUncertain) || !strings.Contains(err.Error(), dir+" has 63.0 MiB free") {
+		if !errors.Is(err, ErrFull) || errors.Is(err, ErrUncertain) || !strings.Contains(err.Error(), dir+" has 63 MiB free") {
 			t.Errorf("Apply: %v", err)
 		}
 	}

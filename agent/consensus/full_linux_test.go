@@ -135,7 +135,7 @@ func TestFullDisk(t *testing.T) {
 			// rejected. Then fill it completely.
 			empty := fill(t, disk, 8*mebi)
 			remeasure(n)
-			if _, err := n.Apply(t.Context(), padded(1000, 0), ApplyOptions{}); !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "8.0 MiB free, and a reserve of 12.0 MiB") {
+			if _, err := n.Apply(t.Context(), padded(1000, 0), ApplyOptions{}); !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "8.0 MiB free, and a reserve of 12 MiB") {
 				t.Errorf("Apply: %v", err)
 			}
 			empty()
