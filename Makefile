@@ -3,7 +3,7 @@
 
 STATICCHECK    = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 E2E            = ./cmd/muster/internal/e2e
-INTEGRATION    = ./agent/internal/integration
+INTEGRATION    = ./agent/agenttest/integration
 CONFORMANCE    = api/etcd/conformance
 FUZZTIME      ?= 10s
 BENCHTIME     ?= 1s
@@ -128,7 +128,7 @@ zookeeper:
 
 ## simulate: run HISTORIES new histories of whole servers under overlapping faults, in virtual time
 simulate:
-	go test -count=1 -run '^TestSimulator$$' -timeout $(LIMIT_FAULTS) ./agent/internal/simulator -seed=0 -histories=$(HISTORIES)
+	go test -count=1 -run '^TestSimulator$$' -timeout $(LIMIT_FAULTS) ./agent/agenttest/simulator -seed=0 -histories=$(HISTORIES)
 
 ## power-cuts: cut the power of an ext4 loop device POWERCUTS times; requires Linux and root
 power-cuts:
@@ -163,12 +163,12 @@ migration:
 
 ## fleet: measure how FLEET real client agents on this host recover from overload; requires Linux and about 8 GiB of memory
 fleet: build
-	MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench Fleet -benchtime 1x -v ./agent/internal/fleet -agents=$(FLEET)
+	MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench Fleet -benchtime 1x -v ./agent/agenttest/fleet -agents=$(FLEET)
 
 ## scale: measure three servers with SCALE simulated agents, and gossip with MEMBERS in virtual time; requires Linux and about 8 GiB of memory
 scale: build
-	for n in $(SCALE); do MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench Scale -benchtime 1x -v ./agent/internal/fleet -agents=$$n || exit 1; done
-	MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench 'Outage|Return' -benchtime 1x -v ./agent/internal/fleet -agents=$(firstword $(SCALE)) -watches=2 -large=10
+	for n in $(SCALE); do MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench Scale -benchtime 1x -v ./agent/agenttest/fleet -agents=$$n || exit 1; done
+	MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench 'Outage|Return' -benchtime 1x -v ./agent/agenttest/fleet -agents=$(firstword $(SCALE)) -watches=2 -large=10
 	go test -count=1 -run '^TestVirtualPool$$' -timeout $(LIMIT_BENCH) -v ./agent/gossip -members=$(MEMBERS)
 
 ## soak: send every kind of request for SOAKTIME, then check for heap and goroutine leaks
@@ -197,12 +197,12 @@ limits:
 
 ## docs: regenerate the API, CLI and configuration references
 docs:
-	go test -count=1 -run Reference ./api ./agent/config ./agent/telemetry ./cmd/muster/internal/commands -update
+	go test -count=1 -run Reference ./api ./agent/config ./agent/process/telemetry ./cmd/muster/internal/commands -update
 	go test -count=1 -run Reference ./api/internal/integration -update
 
 ## released-names: append the new names of this release to packaging/released-names.txt
 released-names:
-	MUSTER_TEST_RECORD_NAMES=1 go test -count=1 -p=1 -run '^TestReleased' ./api ./agent/config ./agent/state ./agent/telemetry ./cmd/muster/internal/commands $(E2E)
+	MUSTER_TEST_RECORD_NAMES=1 go test -count=1 -p=1 -run '^TestReleased' ./api ./agent/config ./agent/state ./agent/process/telemetry ./cmd/muster/internal/commands $(E2E)
 
 ## screenshot: regenerate the pictures of the Web UI; requires Chromium
 screenshot:

@@ -8,21 +8,21 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/muster-sd/muster/agent/access"
+	"github.com/muster-sd/muster/agent/auth/access"
+	"github.com/muster-sd/muster/agent/auth/enforce"
+	"github.com/muster-sd/muster/agent/auth/issuers"
+	"github.com/muster-sd/muster/agent/auth/secondary"
+	"github.com/muster-sd/muster/agent/auth/tokens"
+	"github.com/muster-sd/muster/agent/cluster/leader"
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/datadir"
-	"github.com/muster-sd/muster/agent/internal/secondary"
-	"github.com/muster-sd/muster/agent/internal/store"
-	"github.com/muster-sd/muster/agent/issuers"
-	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/process/datadir"
 	"github.com/muster-sd/muster/agent/replica"
-	"github.com/muster-sd/muster/agent/rights"
+	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/agent/tokens"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // accessControl holds an agent's ACL components. The field tokens is nil if ACLs are disabled. The
@@ -30,7 +30,7 @@ import (
 type accessControl struct {
 	config  *config.Config
 	tokens  *tokens.Tokens
-	rights  *rights.Rights
+	rights  *enforce.Rights
 	dataDir string // empty if the agent has no data directory
 	now     func() time.Time
 	logger  *slog.Logger
@@ -62,7 +62,7 @@ func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, e
 	if err != nil || !c.Server {
 		return a, err
 	}
-	a.rights = rights.New(rights.Config{
+	a.rights = enforce.New(enforce.Config{
 		Scope: acl.Scope{Datacenter: c.Datacenter, Open: c.ACL.Open}, ListKeys: c.ACL.ListKeys, Now: now, Ask: issuers.New().Ask,
 		Caches: p.caches,
 	})

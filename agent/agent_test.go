@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/agenttest/integration"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 func TestChangesCarryTheirOrigin(t *testing.T) { agenttest.Virtual(t, testChangesCarryTheirOrigin) }

@@ -3,9 +3,9 @@ package agent
 import (
 	"fmt"
 
-	"github.com/muster-sd/muster/agent/audit"
-	"github.com/muster-sd/muster/agent/internal/store"
-	"github.com/muster-sd/muster/agent/logging"
+	"github.com/muster-sd/muster/agent/process/logging"
+	"github.com/muster-sd/muster/agent/routing/store"
+	"github.com/muster-sd/muster/internal/audit"
 )
 
 // openAudit opens the audit log, if one is configured.

@@ -7,7 +7,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/agenttest/integration"
 	"github.com/muster-sd/muster/catalog/acl"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/internal/integration"
-	"github.com/muster-sd/muster/agent/platformtest"
+	"github.com/muster-sd/muster/agent/agenttest/integration"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 var watchedInstances = flag.Int("watch.instances", 10_000, "the size of the large catalog in BenchmarkWatchers")
@@ -128,7 +128,7 @@ func (c *watchedCluster) watch(b *testing.B, at int, path, change string, client
 	c.change(b, change)
 	index := get("1")
 	for range b.N {
-		received, began := c.Net.Received(a.Name), platformtest.CPUTime(b)
+		received, began := c.Net.Received(a.Name), testenv.CPUTime(b)
 		var watchers sync.WaitGroup
 		next := make([]string, clients)
 		for i := range next {
@@ -137,7 +137,7 @@ func (c *watchedCluster) watch(b *testing.B, at int, path, change string, client
 		time.Sleep(100 * time.Millisecond) // a client that comes late does the same work, apart from waiting
 		c.change(b, change)
 		watchers.Wait()
-		spent, sent := float64(platformtest.CPUTime(b)-began), c.Net.Received(a.Name)-received
+		spent, sent := float64(testenv.CPUTime(b)-began), c.Net.Received(a.Name)-received
 		index, cpu, bytes = next[0], min(cmp.Or(cpu, spent), spent), min(cmp.Or(bytes, sent), sent)
 	}
 	return cpu, bytes

@@ -22,8 +22,8 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/internal/integration"
-	"github.com/muster-sd/muster/agent/platformtest"
+	"github.com/muster-sd/muster/agent/agenttest/integration"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // rounds is how often a benchmark alternates between the agent and its baseline, so that other load
@@ -73,9 +73,9 @@ func measure(b *testing.B, n int, run func(n int)) cost {
 	runtime.GC()
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	cpu, began := platformtest.CPUTime(b), time.Now()
+	cpu, began := testenv.CPUTime(b), time.Now()
 	run(n)
-	wall, spent := time.Since(began), platformtest.CPUTime(b)-cpu
+	wall, spent := time.Since(began), testenv.CPUTime(b)-cpu
 	runtime.ReadMemStats(&after)
 	each := float64(n)
 	return cost{float64(wall) / each, float64(spent) / each, float64(after.Mallocs-before.Mallocs) / each}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 const (
@@ -149,7 +149,7 @@ func startFor(t testing.TB, connections int) *agenttest.Agent {
 // TestManyWait opens many blocking queries and idle connections. It checks their memory cost, which
 // queries a change wakes, and what remains after they are closed.
 func TestManyWait(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	count, idle, services, slack := 1500, 300, 50, 1
 	if testing.Short() || agenttest.RaceDetector {
 		count, idle, services, slack = 300, 60, 10, 3 // with few clients, the agent's other memory distorts the result more

@@ -4,13 +4,13 @@ import (
 	"context"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/consumers"
-	"github.com/muster-sd/muster/agent/internal/route"
-	"github.com/muster-sd/muster/agent/internal/store"
+	"github.com/muster-sd/muster/agent/diagnose/consumers"
 	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/routing/route"
+	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // newConsumers returns the component that records which clients (consumers) look up each service at

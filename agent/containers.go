@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"os"
 
-	"github.com/muster-sd/muster/agent/internal/containers"
 	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/local/containers"
 	"github.com/muster-sd/muster/health/check"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/muster-sd/muster/agent/internal/segment"
+	"github.com/muster-sd/muster/internal/sys/tcpmss"
 )
 
 // dialFrom returns a dial function that uses bind as the source address for destinations in the
@@ -15,7 +15,7 @@ import (
 func dialFrom(bind netip.Addr) func(ctx context.Context, address string) (net.Conn, error) {
 	subnet := subnetOf(bind)
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		d := net.Dialer{Control: segment.Limit}
+		d := net.Dialer{Control: tcpmss.Limit}
 		if to, err := netip.ParseAddrPort(address); err == nil && to.Addr() != bind && subnet.Contains(to.Addr()) {
 			d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(bind, 0))
 		}

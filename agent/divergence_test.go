@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/internal/integration"
-	"github.com/muster-sd/muster/agent/operator"
+	"github.com/muster-sd/muster/agent/agenttest/integration"
+	"github.com/muster-sd/muster/agent/cluster/operator"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // A leader that learns that its state differs from the other servers' transfers leadership and

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/internal/doctor"
-	"github.com/muster-sd/muster/agent/internal/route"
-	"github.com/muster-sd/muster/agent/internal/store"
+	"github.com/muster-sd/muster/agent/diagnose/doctor"
+	"github.com/muster-sd/muster/agent/routing/route"
+	"github.com/muster-sd/muster/agent/routing/store"
 )
 
 // newDoctor returns the component behind "muster doctor". It looks for problems in the whole

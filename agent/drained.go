@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // logDrain logs a message if an operator has drained this agent's node, that is, taken its
@@ -18,7 +18,7 @@ func (a *Agent) logDrain(ctx context.Context) error {
 		if (!a.config.Server && len(a.forward.Servers.List()) == 0) || (a.config.Server && a.replica.Ready() != nil) {
 			continue
 		}
-		drains, _, err := api.Read[[]health.DrainStatus](ctx, a.store, mvcc.ReadOptions{Token: a.access.agentToken(), Mode: mvcc.Stale}, &health.Drains{})
+		drains, _, err := apitype.Read[[]health.DrainStatus](ctx, a.store, mvcc.ReadOptions{Token: a.access.agentToken(), Mode: mvcc.Stale}, &health.Drains{})
 		for _, s := range drains {
 			if d := s.Drain; d.Target.ServiceID == "" && catalog.SameName(d.Target.Node, a.config.NodeName) {
 				a.logger.Info("this node is drained; its instances get no traffic until muster undrain ends the drain",

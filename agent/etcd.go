@@ -5,20 +5,20 @@ import (
 	"encoding/binary"
 	"io"
 
-	"github.com/muster-sd/muster/agent/archive"
+	"github.com/muster-sd/muster/agent/cluster/snapshots"
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/agent/state"
 	etcdapi "github.com/muster-sd/muster/api/etcd"
 	"github.com/muster-sd/muster/internal/attempt"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/imports"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // serveEtcd sets up the etcd front end of a server. It does nothing if the etcd port is disabled.
-func serveEtcd(p protocol, local *replica.Store, archives *archive.Archiver) {
+func serveEtcd(p protocol, local *replica.Store, archives *snapshots.Archiver) {
 	c, port := p.config, p.port
 	if len(port.listeners) == 0 {
 		return
@@ -41,7 +41,7 @@ func serveEtcd(p protocol, local *replica.Store, archives *archive.Archiver) {
 type etcdBackend struct {
 	*store.Store
 	node     *consensus.Node
-	archives *archive.Archiver
+	archives *snapshots.Archiver
 	servers  func() []protocolServer
 }
 

@@ -11,15 +11,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/cluster/membership"
+	"github.com/muster-sd/muster/agent/cluster/operator"
 	"github.com/muster-sd/muster/agent/gossip"
-	"github.com/muster-sd/muster/agent/internal/store"
-	"github.com/muster-sd/muster/agent/membership"
-	"github.com/muster-sd/muster/agent/operator"
-	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/routing/forward"
+	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Forward returns the client for the servers, which bypasses the discovery cache.

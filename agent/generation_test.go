@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/agenttest/integration"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // generationAt waits until a client agent has synced, and returns the generation of its results and denials.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/certs"
-	"github.com/muster-sd/muster/agent/datadir"
-	"github.com/muster-sd/muster/agent/self"
+	"github.com/muster-sd/muster/agent/cluster/self"
+	"github.com/muster-sd/muster/agent/process/datadir"
 	"github.com/muster-sd/muster/catalog"
 )
 

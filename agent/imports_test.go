@@ -1,13 +1,13 @@
 package agent
 
 import (
-	"fmt"
 	"go/parser"
 	"go/token"
 	"io/fs"
 	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,65 +16,15 @@ import (
 
 const module = "github.com/muster-sd/muster/"
 
-// layer is a group of packages with the same rules. Test files may import anything.
-type layer string
-
+// A folder imports only the folders to its right. Folders that a comma joins do not import each
+// other. Tests and test support packages may import anything.
 const (
-	base        layer = "base"
-	tables      layer = "tables"
-	utilities   layer = "utilities"
-	checks      layer = "health checks"
-	transport   layer = "transport"
-	machine     layer = "state machine"
-	frontEnds   layer = "front ends"
-	subsystems  layer = "subsystems"
-	assembly    layer = "assembly"
-	clients     layer = "clients"
-	commands    layer = "commands"
-	testSupport layer = "test support"
+	topFolders   = "cmd > agent > api, dnsserver > health > catalog > kv > internal"
+	agentFolders = "diagnose > cluster > routing, local > replica, auth, gossip > transport, config, process > state, consensus, certs, watch"
 )
 
-// mayImport lists the other layers that each layer may import.
-var mayImport = map[layer][]layer{
-	tables:      {base},
-	utilities:   {base},
-	checks:      {base, utilities, tables},
-	transport:   {base, utilities},
-	machine:     {base, utilities, tables},
-	frontEnds:   {base, utilities, tables, checks},
-	subsystems:  {base, utilities, tables, checks, transport, machine},
-	assembly:    {base, utilities, tables, checks, transport, machine, subsystems, frontEnds},
-	commands:    {base, utilities, tables, checks, transport, machine, subsystems, clients},
-	testSupport: {base, utilities, tables, checks, transport, machine, subsystems, frontEnds, assembly, clients, commands},
-}
-
-// layers lists the directories of each layer. A package belongs to the layer of its closest listed
-// directory, except for package agent itself and for packages whose name ends in "test".
-var layers = map[layer][]string{
-	base:   {"kv/mvcc"},
-	tables: {"catalog", "health", "kv", "filter", "agent/migration"},
-	utilities: {"agent/audit", "agent/backoff", "agent/charset", "agent/coalesce", "agent/fair", "agent/files", "agent/incident", "internal/attempt",
-		"agent/internal/segment", "agent/jsonfault", "agent/memory", "agent/parallel", "agent/tcpreset", "agent/version", "api/internal", "kv/cache"},
-	checks:      {"health/check"},
-	transport:   {"agent/certs", "agent/consensus", "agent/gossip", "agent/internal/tlsconn", "agent/internal/vfs", "agent/listen", "agent/rpc"},
-	machine:     {"agent/state", "agent/rights", "agent/internal/pseudonym"},
-	frontEnds:   {"api", "api/etcd", "api/xds", "api/zookeeper", "dnsserver"}, // front ends must not import each other
-	subsystems:  {"agent"},
-	clients:     {"api/client"},
-	commands:    {"cmd"},
-	testSupport: {"agent/agenttest", "agent/internal/bubble", "agent/internal/integration", "agent/internal/memnet", "agent/internal/ports"},
-}
-
-// exceptions lists, by imported package, the packages that import it against the rules. Do not add to
-// those of api: declare a new response type in its subsystem.
-var exceptions = map[string][]string{
-	"agent": {"cmd/muster/internal/agentcmd"}, // runs the agent
-	"api": { // they return its response types
-		"agent/archive", "agent/events", "agent/explain", "agent/host", "agent/internal/doctor", "agent/internal/remote",
-		"agent/internal/wan", "agent/operator", "agent/self", "agent/telemetry",
-	},
-	"dnsserver": {"agent/explain"}, // explains its answers
-}
+// frontEnds lists the packages that translate a client protocol. They do not import each other.
+var frontEnds = []string{"api", "api/etcd", "api/xds", "api/zookeeper", "dnsserver"}
 
 // onlyThere lists the packages that may import each library, apart from test support packages. The
 // restriction lets a library be replaced in one place.
@@ -83,36 +33,41 @@ var onlyThere = map[string][]string{
 	"github.com/hashicorp/memberlist":          {"agent/gossip"},
 	"github.com/hashicorp/serf":                {"agent/gossip"},
 	"github.com/anishathalye/porcupine":        {"agent/agenttest"},
-	"google.golang.org/grpc":                   {"agent/rpc", "health/check", "api/etcd", "api/internal/bounded", "api/xds", "api/xds/example", "cmd/muster/internal/importer"},
+	"google.golang.org/grpc":                   {"agent/transport/rpc", "health/check", "api/etcd", "api/internal/grpcbudget", "api/xds", "api/xds/example", "cmd/muster/internal/commands/storecmd/importer"},
 	"github.com/hashicorp/raft-boltdb/v2":      {"agent/consensus/internal/storage"},
-	"go.etcd.io/etcd":                          {"api/etcd", "cmd/muster/internal/importer"},
-	"github.com/go-zookeeper/zk":               {"cmd/muster/internal/importer"},
+	"go.etcd.io/etcd":                          {"api/etcd", "cmd/muster/internal/commands/storecmd/importer"},
+	"github.com/go-zookeeper/zk":               {"cmd/muster/internal/commands/storecmd/importer"},
 	"go.etcd.io/bbolt":                         {"agent/consensus/internal/storage"},
 	"github.com/hashicorp/raft-wal":            {"agent/consensus/internal/storage"},
 	"github.com/hashicorp/go-msgpack/v2/codec": {"agent/consensus/internal/storage", "agent/state"},
 	"github.com/envoyproxy":                    {"api/xds"},
 	"github.com/miekg/dns":                     {"dnsserver", "dnsserver/recursor"},
 	"github.com/go-chi/chi/v5":                 {"api"},
-	"github.com/hashicorp/go-bexpr":            {"filter"},
+	"github.com/hashicorp/go-bexpr":            {"internal/filter"},
 	"github.com/go-jose/go-jose/v4":            {"catalog/acl/login"},
 	"github.com/golang-jwt/jwt/v5":             {"catalog/acl/login"},
-	"github.com/hashicorp/hcl":                 {"catalog/syntax"},
-	"github.com/hashicorp/consul/api":          {"api/client", "cmd/muster/internal/aclcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/quorum", "cmd/muster/internal/runcmd", "cmd/muster/internal/setupcmd", "cmd/muster/internal/snapshotcmd", "cmd/muster/internal/storecmd", "cmd/muster/internal/importer"},
-	"github.com/prometheus":                    {"agent/telemetry"},
-	"github.com/hashicorp/go-metrics":          {"agent/consensus", "agent/gossip", "agent/telemetry"},
+	"github.com/hashicorp/hcl":                 {"internal/text/syntax"},
+	"github.com/hashicorp/consul/api":          {"api/client", "cmd/muster/internal/commands/aclcmd", "cmd/muster/internal/commands/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/commands/clustercmd", "cmd/muster/internal/commands/kvcmd", "cmd/muster/internal/quorum", "cmd/muster/internal/commands/runcmd", "cmd/muster/internal/commands/setupcmd", "cmd/muster/internal/commands/snapshotcmd", "cmd/muster/internal/commands/storecmd", "cmd/muster/internal/commands/storecmd/importer"},
+	"github.com/prometheus":                    {"agent/process/telemetry"},
+	"github.com/hashicorp/go-metrics":          {"agent/consensus", "agent/gossip", "agent/process/telemetry"},
 	"github.com/hashicorp/go-sockaddr":         {"agent/config"},
 }
 
-// impure lists the standard packages that the layers base and tables may not import, because those
-// layers must do no I/O and start no goroutines.
-var impure = []string{"os", "net", "net/http", "log", "log/slog", "math/rand", "math/rand/v2", "io/fs", "sync"}
+// The packages of tables do no I/O and start no goroutines, so they must not import the standard
+// packages in impure.
+var (
+	tables = regexp.MustCompile(`^(catalog|kv|internal/(mvcc|filter|text/syntax))(/|$)|^health($|/(migration|overview|prepared|shared|verdict))`)
+	impure = []string{"os", "net", "net/http", "log", "log/slog", "math/rand", "math/rand/v2", "io/fs", "sync"}
+)
+
+// testSupport matches the packages that only tests may import.
+var testSupport = regexp.MustCompile(`test(env)?(/|$)`)
 
 func TestImports(t *testing.T) {
 	root, err := filepath.Abs("..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	imports := map[string][]string{}
 	err = filepath.WalkDir(root, func(file string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			if d != nil && strings.HasPrefix(d.Name(), ".") && file != root {
@@ -128,11 +83,7 @@ func TestImports(t *testing.T) {
 			return err
 		}
 		pkg := filepath.ToSlash(rel)
-		if l, _ := layerOf(pkg); l == "" {
-			t.Errorf("package %s belongs to no layer", pkg)
-		}
 		for _, imported := range importsOf(t, file) {
-			imports[pkg] = append(imports[pkg], imported)
 			if problem := refuse(pkg, imported); problem != "" {
 				t.Errorf("%s/%s imports %s: %s", pkg, filepath.Base(file), imported, problem)
 			}
@@ -141,13 +92,6 @@ func TestImports(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
-	}
-	for imported, importers := range exceptions {
-		for _, pkg := range importers {
-			if !slices.Contains(imports[pkg], module+imported) {
-				t.Errorf("%s does not import %s; remove the exception", pkg, imported)
-			}
-		}
 	}
 }
 
@@ -174,20 +118,23 @@ func TestImportRules(t *testing.T) {
 		pkg, imported string
 		allowed       bool
 	}{
-		{"agent/internal/new", module + "agent/state", true},
+		{"agent/cluster/new", module + "agent/state", true},
+		{"agent", module + "agent/diagnose/doctor", true},
+		{"agent/cluster/new", module + "api/apitype", true},
 		{"api/zookeeper", module + "api/zookeeper/internal/jute", true},
-		{"agent/internal/new", module + "api", false},
-		{"agent/internal/new", module + "agent", false},
-		{"agent/internal/new", module + "agent/agenttest", false},
+		{"agent/agenttest/new", module + "agent", true},
+		{"agent/cluster/new", module + "api", false},
+		{"agent/cluster/new", module + "agent", false},
+		{"agent/new", module + "agent/state", false},
+		{"agent", module + "agent/agenttest", false},
 		{"agent/certs", module + "agent/certs/certstest", false},
 		{"agent/consensus", module + "agent/state", false},
-		{"agent/gossip", module + "catalog", false},
-		{"agent/state", module + "agent/consensus", false},
+		{"agent/state", module + "agent/gossip", false},
 		{"api", module + "agent/state", false},
+		{"api", module + "dnsserver", false},
 		{"api/xds", module + "api/etcd", false},
 		{"api/etcd", module + "api", false},
-		{"cmd/muster/internal/kvcmd", module + "agent", false},
-		{"kv/new", module + "agent/files", false},
+		{"kv/new", module + "catalog", false},
 		{"kv/new", "os", false},
 		{"agent/replica", "github.com/hashicorp/raft", false},
 	} {
@@ -197,22 +144,12 @@ func TestImportRules(t *testing.T) {
 	}
 }
 
-// layerOf returns the layer of a package, and the listed directory that contains it.
-func layerOf(pkg string) (layer, string) {
-	switch {
-	case pkg == "agent":
-		return assembly, pkg
-	case strings.HasSuffix(pkg, "test"):
-		return testSupport, pkg
+// follows reports whether the folder to is the folder from, or is to its right in order.
+func follows(order, from, to string) bool {
+	rank := func(folder string) int {
+		return slices.IndexFunc(strings.Split(order, " > "), func(group string) bool { return slices.Contains(strings.Split(group, ", "), folder) })
 	}
-	for dir := pkg; dir != "."; dir = path.Dir(dir) {
-		for l, dirs := range layers {
-			if slices.Contains(dirs, dir) {
-				return l, dir
-			}
-		}
-	}
-	return "", ""
+	return from == to || (rank(from) >= 0 && rank(from) < rank(to))
 }
 
 func importsOf(t *testing.T, file string) []string {
@@ -233,23 +170,30 @@ func importsOf(t *testing.T, file string) []string {
 
 // refuse returns why a package may not import another, or "".
 func refuse(pkg, imported string) string {
-	from, fromDir := layerOf(pkg)
+	if testSupport.MatchString(pkg) {
+		return ""
+	}
 	if own, ok := strings.CutPrefix(imported, module); ok {
-		to, toDir := layerOf(own)
+		from, to := strings.Split(pkg+"/", "/"), strings.Split(own+"/", "/")
 		switch {
-		case slices.Contains(exceptions[own], pkg):
-		case from == frontEnds && to == frontEnds && fromDir != toDir:
+		case testSupport.MatchString(own):
+			return "only tests may import that package"
+		case !follows(topFolders, from[0], to[0]):
+			return "the order of the folders is " + topFolders
+		case from[0] == "agent" && to[0] == "agent" && pkg != "agent" && !follows(agentFolders, from[1], to[1]):
+			return "the order of the folders in agent is " + agentFolders
+		case own == "api" && pkg != "agent":
+			return "only package agent imports the HTTP handlers; use api/apitype"
+		case slices.Contains(frontEnds, pkg) && slices.Contains(frontEnds, own):
 			return "front ends do not import each other"
-		case from != to && !slices.Contains(mayImport[from], to):
-			return fmt.Sprintf("layer %q may not import layer %q", from, to)
 		}
 		return ""
 	}
-	if (from == base || from == tables) && slices.Contains(impure, imported) {
-		return "the package is pure"
+	if tables.MatchString(pkg) && slices.Contains(impure, imported) {
+		return "tables are pure"
 	}
 	for library := imported; library != "."; library = path.Dir(library) {
-		if owners, ok := onlyThere[library]; ok && from != testSupport && !slices.Contains(owners, pkg) {
+		if owners, ok := onlyThere[library]; ok && !slices.Contains(owners, pkg) {
 			return "that library belongs to " + strings.Join(owners, ", ")
 		}
 	}

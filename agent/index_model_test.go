@@ -19,12 +19,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/bubble"
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/testenv"
+	"github.com/muster-sd/muster/internal/testenv/bubble"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // The test in this file checks blocking queries without knowing how their indexes are kept. It
@@ -111,7 +112,7 @@ func newModel(t *testing.T) *model {
 	b := newLeader(t)
 	// Pass empty stand-ins for the dependencies of the HTTP API that these reads do not use.
 	h, err := api.New(api.Deps{Config: api.Config{Datacenter: "dc1", NodeName: "n0"}, Store: b.store,
-		Status: struct{ api.Status }{}, Local: struct{ api.Local }{}, Agent: struct{ api.Agent }{},
+		Status: struct{ apitype.Status }{}, Local: struct{ api.Local }{}, Agent: struct{ api.Agent }{},
 		Telemetry: unmeasured{}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
@@ -511,7 +512,7 @@ func (r rows) any(is func(row) bool) bool {
 }
 
 func TestReadersAreToldWhatChangesAndNothingElse(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	steps := 250
 	if testing.Short() {

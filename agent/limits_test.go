@@ -7,6 +7,7 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -26,12 +27,14 @@ var units = map[string]int64{
 // each number in the manual names the constant.
 func TestLimitsInTheManual(t *testing.T) {
 	var pages []string
-	for _, pattern := range []string{"../docs/*.md", "../docs/*/*.md", "*.md", "*/DESIGN.md"} {
-		found, err := filepath.Glob(pattern)
-		if err != nil {
-			t.Fatal(err)
+	err := filepath.WalkDir("..", func(page string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(page, ".md") {
+			pages = append(pages, page)
 		}
-		pages = append(pages, found...)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 	files := limitFiles{fset: token.NewFileSet(), read: map[string]*types.Package{"time": timeUnits()}}
 	compared := 0

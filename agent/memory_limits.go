@@ -4,9 +4,9 @@ import (
 	"net/netip"
 
 	"github.com/muster-sd/muster/agent/local"
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/replica"
-	"github.com/muster-sd/muster/kv/cache"
+	"github.com/muster-sd/muster/internal/limit/cache"
+	"github.com/muster-sd/muster/internal/limit/memory"
 )
 
 // openBudget creates the memory budget that all front ends share for their requests, and the memory

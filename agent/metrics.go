@@ -7,11 +7,11 @@ import (
 	"net"
 
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/fair"
-	"github.com/muster-sd/muster/agent/logging"
-	"github.com/muster-sd/muster/agent/rpc"
-	"github.com/muster-sd/muster/agent/telemetry"
-	"github.com/muster-sd/muster/agent/version"
+	"github.com/muster-sd/muster/agent/process/logging"
+	"github.com/muster-sd/muster/agent/process/telemetry"
+	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/limit/fair"
+	"github.com/muster-sd/muster/internal/version"
 )
 
 // openTelemetry sets up log monitors and metrics.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/integration"
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/datadir"
-	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/process/datadir"
 	"github.com/muster-sd/muster/agent/state"
 )
 

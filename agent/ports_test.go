@@ -10,8 +10,8 @@ import (
 
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/listen"
-	"github.com/muster-sd/muster/agent/telemetry"
+	"github.com/muster-sd/muster/agent/process/telemetry"
+	"github.com/muster-sd/muster/agent/transport/listen"
 )
 
 type connFrom struct {

@@ -4,12 +4,12 @@ import (
 	"crypto/tls"
 	"fmt"
 
+	"github.com/muster-sd/muster/agent/auth/secondary"
+	"github.com/muster-sd/muster/agent/cluster/membership"
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/internal/secondary"
-	"github.com/muster-sd/muster/agent/internal/store"
-	"github.com/muster-sd/muster/agent/membership"
+	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // protocol holds the dependencies of either the etcd or the ZooKeeper front end.

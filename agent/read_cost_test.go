@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/agenttest/integration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 func mustRead(t *testing.T, a *agenttest.Agent, o mvcc.ReadOptions, q any) (any, uint64) {

@@ -7,10 +7,10 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/internal/relay"
-	"github.com/muster-sd/muster/agent/listen"
-	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/routing/relay"
+	"github.com/muster-sd/muster/agent/transport/listen"
+	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // An application that uses its own agent's etcd or ZooKeeper port does not expect its token and data

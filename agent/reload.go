@@ -10,8 +10,8 @@ import (
 
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/logging"
-	"github.com/muster-sd/muster/agent/systemd"
+	"github.com/muster-sd/muster/agent/process/logging"
+	"github.com/muster-sd/muster/agent/process/systemd"
 )
 
 // reloader applies a new configuration to the components of a running agent.

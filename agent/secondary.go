@@ -3,14 +3,14 @@ package agent
 import (
 	"context"
 
+	"github.com/muster-sd/muster/agent/auth/secondary"
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/internal/remote"
-	"github.com/muster-sd/muster/agent/internal/secondary"
-	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/routing/remote"
+	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // connectToPrimary connects the ACL system of a server in a secondary datacenter to the primary.

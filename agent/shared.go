@@ -8,17 +8,17 @@ import (
 	"slices"
 
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/forward"
-	"github.com/muster-sd/muster/agent/internal/sharednode"
-	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/local/sharednode"
 	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/routing/forward"
+	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/health/shared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // newSharedMember returns the component with which a server takes part in a shared node, which is a

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/agenttest/integration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health/shared"
 )

@@ -7,8 +7,8 @@ import (
 
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/internal/httpconns"
-	"github.com/muster-sd/muster/agent/listen"
+	"github.com/muster-sd/muster/agent/transport/httpconns"
+	"github.com/muster-sd/muster/agent/transport/listen"
 )
 
 // openSockets binds the HTTP, DNS and server ports, unless sockets for them were passed in.

@@ -12,13 +12,13 @@ import (
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // A command that can never succeed does not enter the Raft log.

@@ -2,7 +2,7 @@ package agent
 
 import (
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/process/datadir"
 )
 
 // openDataDir opens the data directory. A client agent also accepts the directory of a Consul

@@ -3,8 +3,8 @@ package agent
 import (
 	"context"
 
-	"github.com/muster-sd/muster/agent/internal/store"
-	"github.com/muster-sd/muster/agent/internal/wan"
+	"github.com/muster-sd/muster/agent/gossip/wan"
+	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/catalog/acl"
 )
 

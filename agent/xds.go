@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/internal/doctor"
-	"github.com/muster-sd/muster/agent/internal/store"
+	"github.com/muster-sd/muster/agent/diagnose/doctor"
+	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/api/xds"
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"

@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // requireACLs wraps a handler so that it responds with status 401 if ACLs are disabled.

@@ -6,7 +6,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // logIn exchanges a bearer token, such as a JWT, for a new ACL token. The request needs no ACL

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // ACLReplication reports on the replication of ACLs from the primary datacenter.

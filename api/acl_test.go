@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/check"
 )
@@ -267,7 +268,7 @@ func TestStreamsEndWithTheirRight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGuarded(t)
 		secret := g.grant(acl.Rule{Resource: acl.Agent, Name: "n1", Access: acl.Read})
-		g.measure.follow = func(ctx context.Context, _ func(Metrics) error) { <-ctx.Done() }
+		g.measure.follow = func(ctx context.Context, _ func(apitype.Metrics) error) { <-ctx.Done() }
 		done := make(chan struct{})
 		go func() { g.ask(secret, "GET /v1/agent/metrics/stream", ""); close(done) }()
 		time.Sleep(time.Minute)

@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // missingToken returns the error for a token that does not exist. Clients expect status 403 here,

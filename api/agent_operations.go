@@ -9,7 +9,8 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // nodeMaintenance turns maintenance mode on or off for the agent's node.
@@ -175,6 +176,6 @@ func agentMetricsStream(c *call) (any, error) {
 	defer cancel()
 	out := c.stream(ctx, "application/json", acceptsGzip(c.r.Header))
 	defer out.close()
-	c.h.Telemetry.FollowMetrics(ctx, func(m Metrics) error { return out.object(m) })
+	c.h.Telemetry.FollowMetrics(ctx, func(m apitype.Metrics) error { return out.object(m) })
 	return streamed{}, nil
 }

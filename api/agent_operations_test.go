@@ -16,7 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 func TestMaintenance(t *testing.T) {
@@ -70,7 +71,7 @@ func TestWhatIsAskedOfTheAgentAsAWhole(t *testing.T) {
 		}
 		return nil
 	}
-	m.agent.host = func() Host { return Host{CollectionTime: 5, Disk: &HostDisk{Path: "/"}} }
+	m.agent.host = func() apitype.Host { return apitype.Host{CollectionTime: 5, Disk: &apitype.HostDisk{Path: "/"}} }
 	run(t, m.handler(t), []exchange{
 		{request: "PUT /v1/agent/leave", status: 200},
 		{request: "PUT /v1/agent/reload", status: 500, body: "a.json: it is broken"},
@@ -174,9 +175,9 @@ func TestReloadTellsWhatItLedTo(t *testing.T) {
 
 func TestMetrics(t *testing.T) {
 	m := newMocks()
-	m.measure.metrics = func() Metrics {
-		return Metrics{Timestamp: "now", Gauges: []Gauge{{"consul.n.x", 1.5, map[string]string{}}}, Points: []Point{},
-			Counters: []Sample{{Name: "c", Count: 1, Rate: 0.1, Sum: 1, Min: 1, Max: 1, Mean: 1, Labels: map[string]string{"a": "b"}}}, Samples: []Sample{}}
+	m.measure.metrics = func() apitype.Metrics {
+		return apitype.Metrics{Timestamp: "now", Gauges: []apitype.Gauge{{"consul.n.x", 1.5, map[string]string{}}}, Points: []apitype.Point{},
+			Counters: []apitype.Sample{{Name: "c", Count: 1, Rate: 0.1, Sum: 1, Min: 1, Max: 1, Mean: 1, Labels: map[string]string{"a": "b"}}}, Samples: []apitype.Sample{}}
 	}
 	const shown = `{"Timestamp":"now","Gauges":[{"Name":"consul.n.x","Value":1.5,"Labels":{}}],"Points":[],` +
 		`"Counters":[{"Name":"c","Count":1,"Rate":0.1,"Sum":1,"Min":1,"Max":1,"Mean":1,"Stddev":0,"Labels":{"a":"b"}}],"Samples":[]}`
@@ -316,9 +317,9 @@ func TestMonitorRefuses(t *testing.T) {
 
 func TestMetricsStream(t *testing.T) {
 	m := newMocks()
-	m.measure.follow = func(_ context.Context, give func(Metrics) error) {
+	m.measure.follow = func(_ context.Context, give func(apitype.Metrics) error) {
 		for _, at := range []string{"one", "two"} {
-			if err := give(Metrics{Timestamp: at}); err != nil {
+			if err := give(apitype.Metrics{Timestamp: at}); err != nil {
 				t.Error(err)
 			}
 		}

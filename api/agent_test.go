@@ -7,10 +7,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 const (
@@ -28,16 +29,16 @@ func newAgentMocks() *mocks {
 		return []*health.Check{{Node: "n1", ID: "ttl", Name: "ttl", Status: health.Passing, Output: "fine", Type: "ttl", Interval: "0s", Timeout: "0s",
 			Definition: health.Definition{TTL: time.Second}, ModifyIndex: 9}}
 	}
-	m.agent.self = func() Self {
-		return Self{Datacenter: "dc1", PrimaryDatacenter: "dc1", NodeName: "n1", NodeID: "id", Server: true, Version: "1.21.4", Revision: "abc",
+	m.agent.self = func() apitype.Self {
+		return apitype.Self{Datacenter: "dc1", PrimaryDatacenter: "dc1", NodeName: "n1", NodeID: "id", Server: true, Version: "1.21.4", Revision: "abc",
 			BuildDate: "2026-01-02T03:04:05Z", MusterVersion: "0.1.0", Stats: map[string]map[string]string{"raft": {"term": "2"}}}
 	}
-	m.agent.members = func() []Member {
-		return []Member{{Name: "n1", Addr: "127.0.0.1", Port: 8301, Status: 1, Tags: map[string]string{"role": "consul", "dc": "dc1", "segment": ""}},
+	m.agent.members = func() []apitype.Member {
+		return []apitype.Member{{Name: "n1", Addr: "127.0.0.1", Port: 8301, Status: 1, Tags: map[string]string{"role": "consul", "dc": "dc1", "segment": ""}},
 			{Name: "c1", Addr: "127.0.0.2", Port: 8301, Status: 4, Tags: map[string]string{"role": "node", "dc": "dc1"}}}
 	}
-	m.agent.membersWAN = func() []Member {
-		return []Member{{Name: "n1.dc1", Addr: "203.0.113.1", Port: 8302, Status: 1, Tags: map[string]string{"role": "consul", "dc": "dc1"}}}
+	m.agent.membersWAN = func() []apitype.Member {
+		return []apitype.Member{{Name: "n1.dc1", Addr: "203.0.113.1", Port: 8302, Status: 1, Tags: map[string]string{"role": "consul", "dc": "dc1"}}}
 	}
 	return m
 }

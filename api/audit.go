@@ -10,13 +10,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/internal/audit"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
 )
 

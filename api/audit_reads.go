@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/audit"
 )
 
 // auditRead marks a GET request to be recorded if it can return the value of a key under one of the

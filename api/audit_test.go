@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/audit"
+	"github.com/muster-sd/muster/internal/audit"
 )
 
 // auditRecordOf sends one request and returns its record in the audit log.

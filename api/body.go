@@ -9,8 +9,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/muster-sd/muster/agent/fair"
-	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/internal/limit/fair"
+	"github.com/muster-sd/muster/internal/limit/memory"
 )
 
 // bodyUse says which methods of a route take a request body. The zero value means none.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // pipeListener accepts the server ends of in-memory pipes, so that a test can run in virtual time.

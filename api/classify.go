@@ -6,8 +6,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/fair"
-	"github.com/muster-sd/muster/kv/cache"
+	"github.com/muster-sd/muster/internal/limit/cache"
+	"github.com/muster-sd/muster/internal/limit/fair"
 )
 
 // Classify returns the kind of a request and the token that the client sent. The connection limits

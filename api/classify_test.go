@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/internal/limit/fair"
 )
 
 func TestClassify(t *testing.T) {

@@ -3,7 +3,8 @@ package api
 import (
 	"testing"
 
-	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
@@ -14,12 +15,12 @@ import (
 // missing from the JSON output of the commands.
 func TestClientTypesHaveTheServersFields(t *testing.T) {
 	fieldtest.SameFields[client.Consumers](t, fieldtest.FieldsOf[consumer.Result]())
-	fieldtest.SameFields[client.Diagnosis](t, fieldtest.FieldsOf[Diagnosis]())
+	fieldtest.SameFields[client.Diagnosis](t, fieldtest.FieldsOf[apitype.Diagnosis]())
 	fieldtest.SameFields[client.DrainChecks](t, fieldtest.FieldsOf[check.Findings]())
 	fieldtest.SameFields[client.DrainEffect](t, fieldtest.FieldsOf[drainEffect]())
 	fieldtest.SameFields[client.DrainStatus](t, fieldtest.FieldsOf[listedDrain]())
 	// The client uses one type for current and for removed instances.
-	fieldtest.SameFields[client.Explanation](t, fieldtest.FieldsOf[ServiceReasons]().With("Removed.", fieldtest.FieldsOf[InstanceReasons]()))
+	fieldtest.SameFields[client.Explanation](t, fieldtest.FieldsOf[apitype.ServiceReasons]().With("Removed.", fieldtest.FieldsOf[apitype.InstanceReasons]()))
 	fieldtest.SameFields[client.Overview](t, fieldtest.FieldsOf[overviewResponse](), "Verdict") // the client never requests it
 	fieldtest.SameFields[client.Shares](t, fieldtest.FieldsOf[serviceShares]())
 	fieldtest.SameFields[client.TrafficPolicy](t, fieldtest.FieldsOf[health.TrafficPolicy]())

@@ -3,17 +3,18 @@ package api
 import (
 	"context"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Remote provides the operations on other datacenters that do not go through the [Store].
 type Remote interface {
 	// FireEvent broadcasts a user event in another datacenter. That datacenter authorizes the
 	// request.
-	FireEvent(ctx context.Context, o mvcc.WriteOptions, e Event) (*Event, error)
+	FireEvent(ctx context.Context, o mvcc.WriteOptions, e apitype.Event) (*apitype.Event, error)
 	// Reader serves stale reads of another datacenter from a cache. The cache is refreshed in the
 	// background, and keeps its results while that datacenter is unreachable.
-	Reader
+	apitype.Reader
 }
 
 // isRemote reports whether the request names another datacenter.
@@ -59,7 +60,7 @@ func (c *call) nearAgent() string {
 
 // reader returns the Reader that serves this request. The choice depends on ?cached, on the target
 // datacenter, and on whether the read may fall back to a stale result.
-func (c *call) reader(o mvcc.ReadOptions) Reader {
+func (c *call) reader(o mvcc.ReadOptions) apitype.Reader {
 	switch {
 	case c.route.caching == cacheNone || !c.h.Config.UseCache || !c.has("cached") || o.Past.Asked():
 	case !c.isRemote():

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/jsonfault"
-	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/text/jsonfault"
 )
 
 // readLimited is like readBody, for a limit that can be configured. If the body is too large, the

@@ -7,7 +7,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	jsonv1 "github.com/go-json-experiment/json/v1"
 
-	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/internal/limit/memory"
 )
 
 // checkElements rejects JSON that would be expensive to decode. A limit on the size in bytes is not

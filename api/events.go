@@ -9,34 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/acl"
 )
-
-// Events broadcasts user events to all agents, and lists the events that this agent has received.
-type Events interface {
-	// Fire broadcasts an event to all agents, and returns the event with its new ID.
-	Fire(e Event) (*Event, error)
-	// Events returns the received events whose filters match this agent, oldest first. The list
-	// must not be modified. The channel next is closed when another event arrives.
-	Events() (list []*Event, next <-chan struct{})
-}
-
-// Event is a user event: a message that a client broadcasts to all agents.
-type Event struct {
-	ID      string // a UUID
-	Name    string
-	Payload []byte
-	// NodeFilter, ServiceFilter and TagFilter are regular expressions that select the agents for
-	// which the event is meant. They match an agent's node name, the name of a service that is
-	// registered with the agent, and the tags of that service. An empty filter matches all agents.
-	NodeFilter    string
-	ServiceFilter string
-	TagFilter     string
-	Version       int
-	// LTime is the event's Lamport time in the gossip pool. It is zero in an event that was only
-	// sent, and not received through gossip.
-	LTime uint64
-}
 
 // requireEvents wraps a handler so that it responds with status 501 if [Deps.Events] is nil.
 func requireEvents(serve handler) handler {
@@ -60,7 +35,7 @@ func fireEvent(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := Event{Name: c.rest, Payload: payload, NodeFilter: c.value("node"), ServiceFilter: c.value("service"), TagFilter: c.value("tag")}
+	e := apitype.Event{Name: c.rest, Payload: payload, NodeFilter: c.value("node"), ServiceFilter: c.value("service"), TagFilter: c.value("tag")}
 	if c.isRemote() {
 		return c.h.Remote.FireEvent(c.r.Context(), c.writeOptions(), e)
 	}
@@ -69,9 +44,9 @@ func fireEvent(c *call) (any, error) {
 
 // eventPayload reads an event's payload from the request body. It returns nil for an empty body.
 func (c *call) eventPayload() ([]byte, error) {
-	payload, err := c.readBody(MaxEventSize)
+	payload, err := c.readBody(apitype.MaxEventSize)
 	if errors.Is(err, errBodyTooLarge) {
-		return nil, badRequestAs500("An event with a payload of %s bytes exceeds configured limit of %d bytes", c.bodySize(MaxEventSize), MaxEventSize)
+		return nil, badRequestAs500("An event with a payload of %s bytes exceeds configured limit of %d bytes", c.bodySize(apitype.MaxEventSize), apitype.MaxEventSize)
 	}
 	if len(payload) == 0 {
 		return nil, err
@@ -96,7 +71,7 @@ func listEvents(c *call) (any, error) {
 			return nil, err
 		}
 		name, named := c.value("name"), c.value("name") != ""
-		list := slices.DeleteFunc(slices.Clone(nonNilList(all)), func(e *Event) bool {
+		list := slices.DeleteFunc(slices.Clone(nonNilList(all)), func(e *apitype.Event) bool {
 			return (named && e.Name != name) || !reader.canRead(acl.Event, e.Name)
 		})
 		if index := eventIndex(list); last || index != o.Index {
@@ -119,7 +94,7 @@ func listEvents(c *call) (any, error) {
 // eventIndex returns the X-Consul-Index of a list of events. The index is the XOR of the two halves
 // of the newest event's ID, or 1 for an empty list. It only distinguishes lists: unlike a Raft
 // index, it can decrease.
-func eventIndex(list []*Event) uint64 {
+func eventIndex(list []*apitype.Event) uint64 {
 	if len(list) == 0 {
 		return 1
 	}

@@ -9,28 +9,29 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // mockEvents implements Events for a gossip pool with a single agent. It starts with one event.
 type mockEvents struct {
 	mu   sync.Mutex
-	list []*Event
+	list []*apitype.Event
 	next chan struct{}
 }
 
 func newMockEvents() *mockEvents {
-	return &mockEvents{list: []*Event{newEvent(1, "restart")}, next: make(chan struct{})}
+	return &mockEvents{list: []*apitype.Event{newEvent(1, "restart")}, next: make(chan struct{})}
 }
 
 // newEvent returns an event with a fixed ID that depends on n, so that each n gives the list of
 // events a different index.
-func newEvent(n int, name string) *Event {
-	return &Event{ID: "00000000-0000-0000-0000-" + strings.Repeat("0", 10) + strconv.Itoa(10+n), Name: name, Version: 1}
+func newEvent(n int, name string) *apitype.Event {
+	return &apitype.Event{ID: "00000000-0000-0000-0000-" + strings.Repeat("0", 10) + strconv.Itoa(10+n), Name: name, Version: 1}
 }
 
-func (m *mockEvents) Fire(e Event) (*Event, error) {
+func (m *mockEvents) Fire(e apitype.Event) (*apitype.Event, error) {
 	if e.Name == "refused" {
 		return nil, &mvcc.Error{Code: mvcc.Invalid, Text: "Invalid node filter"}
 	}
@@ -44,7 +45,7 @@ func (m *mockEvents) Fire(e Event) (*Event, error) {
 	return fired, nil
 }
 
-func (m *mockEvents) Events() ([]*Event, <-chan struct{}) {
+func (m *mockEvents) Events() ([]*apitype.Event, <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.list, m.next
@@ -94,7 +95,7 @@ func TestEventsWakeWhoMaySeeThem(t *testing.T) {
 			if len(waits) > 0 {
 				t.Fatalf("woken before %s: %s", name, (<-waits).Body)
 			}
-			if _, err := g.events.Fire(Event{Name: name}); err != nil {
+			if _, err := g.events.Fire(apitype.Event{Name: name}); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()

@@ -6,7 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // errNotRevalidated is returned if only a cached result is available, but the request's
@@ -15,7 +16,7 @@ var errNotRevalidated = &mvcc.Error{Code: mvcc.NoLeader, Text: textNoLeader + ":
 
 // withFallback wraps from in a [fallbackReader] if the setting discovery_fallback_max_stale applies
 // to the request. Otherwise it returns from.
-func (c *call) withFallback(from Reader, o mvcc.ReadOptions) Reader {
+func (c *call) withFallback(from apitype.Reader, o mvcc.ReadOptions) apitype.Reader {
 	switch {
 	case !c.fallsBack:
 		return from
@@ -30,7 +31,7 @@ func (c *call) withFallback(from Reader, o mvcc.ReadOptions) Reader {
 
 // despiteRateLimit wraps from, so that a read that a rate limit rejects gets its result from the
 // discovery cache. The result must be current, because the servers are not down.
-func (c *call) despiteRateLimit(from Reader) Reader {
+func (c *call) despiteRateLimit(from apitype.Reader) apitype.Reader {
 	if c.h.Cache == nil || c.control.revalidate {
 		return from
 	}
@@ -72,7 +73,7 @@ func (f readerFunc) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, m
 // later reads skip the leader, because each would otherwise wait for its own timeout. See
 // [leaderOutage].
 type fallbackReader struct {
-	store   Reader
+	store   apitype.Reader
 	control cacheControl
 	outage  *leaderOutage
 }

@@ -8,16 +8,17 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // outageStore serves stale discovery reads with the metadata in meta. While meta has no known
 // leader, all other reads fail after 7 seconds.
 type outageStore struct {
-	Store
+	apitype.Store
 	meta mvcc.Meta
 }
 
@@ -112,7 +113,7 @@ func TestCachedReadSurvivesARateLimit(t *testing.T) {
 	current, outdated := &outageStore{meta: mvcc.Meta{KnownLeader: true}}, &outageStore{meta: mvcc.Meta{Cached: true}}
 	for name, c := range map[string]struct {
 		refusal        mvcc.Code
-		cache          Reader
+		cache          apitype.Reader
 		query, control string
 		want           int
 	}{
@@ -137,7 +138,7 @@ func TestCachedReadSurvivesARateLimit(t *testing.T) {
 
 // refusingStore fails every read with one code.
 type refusingStore struct {
-	Store
+	apitype.Store
 	code mvcc.Code
 }
 

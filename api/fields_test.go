@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"

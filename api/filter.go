@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 
-	"github.com/muster-sd/muster/filter"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/filter"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // readFiltered parses a request's read options and its filter parameter. See [readFilter].

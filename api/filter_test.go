@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/filter"
+	"github.com/muster-sd/muster/internal/filter"
 )
 
 // filtered is a response element with a field of every type that filter expressions support.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // FuzzTarget sends arbitrary paths and query strings. The response must always be one that the API

@@ -12,15 +12,16 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/migration"
-	"github.com/muster-sd/muster/agent/rights"
+	"github.com/muster-sd/muster/agent/auth/enforce"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/migration"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
 )
 
@@ -29,7 +30,7 @@ import (
 type guarded struct {
 	*mocks
 	*state.Machine
-	rights *rights.Rights
+	rights *enforce.Rights
 	t      testing.TB
 	index  uint64
 	tokens fakeTokens
@@ -44,7 +45,7 @@ const root = "11111111-2222-4333-8444-555555555500"
 // the agent.
 func newGuarded(t testing.TB) *guarded {
 	g := &guarded{mocks: newMocks(), Machine: state.NewMachine(), t: t, tokens: fakeTokens{}}
-	g.rights = rights.New(rights.Config{Scope: acl.Scope{Datacenter: "dc1"}, Now: time.Now})
+	g.rights = enforce.New(enforce.Config{Scope: acl.Scope{Datacenter: "dc1"}, Now: time.Now})
 	management := acl.ManagementToken("11111111-2222-4333-8444-000000000000", root, "Initial Management Token", 1)
 	g.must(acl.NewInstall(1, &management))
 	services := []*catalog.Service{{ID: "db-1", Name: "db", Node: "n1"}, {ID: "web-1", Name: "web", Node: "n1"}}
@@ -66,8 +67,10 @@ func newGuarded(t testing.TB) *guarded {
 	g.must(&acl.SetToken{Create: true, Token: acl.Token{Accessor: someID, Secret: "some"}})
 	g.local.services = func() []*catalog.Service { return services }
 	g.local.checks = func() []*health.Check { return checks }
-	g.agent.members = func() []Member { return []Member{{Name: "n1"}, {Name: "n2"}} }
-	g.agent.membersWAN = func() []Member { return []Member{{Name: "n1.dc1", Tags: map[string]string{"dc": "dc1"}}} }
+	g.agent.members = func() []apitype.Member { return []apitype.Member{{Name: "n1"}, {Name: "n2"}} }
+	g.agent.membersWAN = func() []apitype.Member {
+		return []apitype.Member{{Name: "n1.dc1", Tags: map[string]string{"dc": "dc1"}}}
+	}
 	g.config.ACLDefaultPolicy, g.config.ACLDownPolicy = "deny", "extend-cache"
 	h, err := New(Deps{Config: g.config, Store: g, Status: &g.status, Access: g, Tokens: g.tokens, MigrationStatus: state.Payload[migration.Status], DrainEffect: state.Payload[health.DrainEffect],
 		Local: &g.local, Agent: &g.agent, Operator: guardedOperator{&g.operator, g}, Snapshots: &g.snapshots, Events: g.events, Telemetry: &g.measure, Logger: slog.New(slog.DiscardHandler)})
@@ -144,17 +147,17 @@ type guardedOperator struct {
 	store *guarded
 }
 
-func (o guardedOperator) AutopilotConfig(ctx context.Context, r mvcc.ReadOptions) (AutopilotConfig, error) {
+func (o guardedOperator) AutopilotConfig(ctx context.Context, r mvcc.ReadOptions) (apitype.AutopilotConfig, error) {
 	_, _, err := o.store.Read(ctx, r, &state.Autopilot{})
-	return AutopilotConfig{}, err
+	return apitype.AutopilotConfig{}, err
 }
 
-func (o guardedOperator) SetAutopilot(ctx context.Context, w mvcc.WriteOptions, _ AutopilotConfig, _ *uint64) (bool, error) {
+func (o guardedOperator) SetAutopilot(ctx context.Context, w mvcc.WriteOptions, _ apitype.AutopilotConfig, _ *uint64) (bool, error) {
 	done, err := o.store.Apply(ctx, w, &state.SetAutopilot{})
 	return done.OK, err
 }
 
-func (o guardedOperator) Usage(ctx context.Context, r mvcc.ReadOptions, _ bool) (map[string]Usage, mvcc.Meta, error) {
+func (o guardedOperator) Usage(ctx context.Context, r mvcc.ReadOptions, _ bool) (map[string]apitype.Usage, mvcc.Meta, error) {
 	_, meta, err := o.store.Read(ctx, r, &state.Usage{})
 	return nil, meta, err
 }

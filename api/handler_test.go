@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 func TestNewNamesWhatIsMissing(t *testing.T) {

@@ -1,45 +1,15 @@
 package api
 
 import (
-	"context"
 	"encoding/base64"
 	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/muster-sd/muster/api/apitype"
 )
-
-// Keyring reads and changes the gossip encryption keys of a datacenter's members.
-type Keyring interface {
-	// Keys returns the keys of this agent only.
-	Keys() KeyHolder
-	// ChangeKeys applies a keyring operation on all members. It returns the result from each
-	// member, ordered by name.
-	ChangeKeys(ctx context.Context, change KeyChange, key []byte) []KeyHolder
-}
-
-// KeyChange is an operation on the gossip keyring.
-type KeyChange int
-
-// The keyring operations. They list the keys, install a key, make a key the primary key, and remove
-// a key.
-const (
-	ListKeys KeyChange = iota
-	InstallKey
-	UseKey
-	RemoveKey
-)
-
-// KeyHolder is one member's response to a keyring operation.
-type KeyHolder struct {
-	Node   string
-	Server bool
-	// Keys lists the member's installed keys, with the primary key first.
-	Keys [][]byte
-	// Err is the reason why the member's keys could not be read or changed.
-	Err error
-}
 
 // requireKeyring wraps a handler so that it responds with status 501 if [Deps.Keyring] is nil.
 func requireKeyring(serve handler) handler {
@@ -89,11 +59,11 @@ func listKeyring(c *call) (any, error) {
 			return nil, badRequest("Error parsing local-only: %v", err)
 		}
 	}
-	return c.keyPools(ListKeys, nil, local)
+	return c.keyPools(apitype.ListKeys, nil, local)
 }
 
 // changeKeyring returns a handler that applies a keyring operation to the key in the request body.
-func changeKeyring(change KeyChange) handler {
+func changeKeyring(change apitype.KeyChange) handler {
 	return func(c *call) (any, error) {
 		var body struct{ Key string }
 		if err := c.decode(&body); err != nil {
@@ -138,7 +108,7 @@ func newKeyPool(datacenter string, wan bool) *keyPool {
 }
 
 // add counts one member and its keys, and records the member's error, if any.
-func (p *keyPool) add(name string, h KeyHolder) {
+func (p *keyPool) add(name string, h apitype.KeyHolder) {
 	p.NumNodes++
 	if h.Err != nil {
 		p.failures = append(p.failures, fmt.Sprintf("%s: %v", name, h.Err))
@@ -153,16 +123,16 @@ func (p *keyPool) add(name string, h KeyHolder) {
 }
 
 // changeKeys runs a keyring operation in all datacenters, or only in the local one.
-func (c *call) changeKeys(change KeyChange, key []byte, local bool) ([]DatacenterKeys, error) {
+func (c *call) changeKeys(change apitype.KeyChange, key []byte, local bool) ([]apitype.DatacenterKeys, error) {
 	if local || c.h.Federation == nil {
-		return []DatacenterKeys{{Datacenter: c.h.Config.Datacenter, Holders: c.h.Keyring.ChangeKeys(c.r.Context(), change, key)}}, nil
+		return []apitype.DatacenterKeys{{Datacenter: c.h.Config.Datacenter, Holders: c.h.Keyring.ChangeKeys(c.r.Context(), change, key)}}, nil
 	}
 	return c.h.Federation.ChangeKeys(c.r.Context(), c.token(), change, key)
 }
 
 // keyPools runs a keyring operation and counts the keys by pool. The error names each datacenter
 // and member that failed.
-func (c *call) keyPools(change KeyChange, key []byte, local bool) ([]*keyPool, error) {
+func (c *call) keyPools(change apitype.KeyChange, key []byte, local bool) ([]*keyPool, error) {
 	results, err := c.changeKeys(change, key, local)
 	if err != nil {
 		return nil, err

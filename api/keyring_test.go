@@ -6,15 +6,17 @@ import (
 	"encoding/base64"
 	"errors"
 	"testing"
+
+	"github.com/muster-sd/muster/api/apitype"
 )
 
 // keyholders implements Keyring for a fixed list of members.
-type keyholders []KeyHolder
+type keyholders []apitype.KeyHolder
 
-func (k keyholders) Keys() KeyHolder { return k[0] }
+func (k keyholders) Keys() apitype.KeyHolder { return k[0] }
 
-func (k keyholders) ChangeKeys(_ context.Context, change KeyChange, key []byte) []KeyHolder {
-	if change == UseKey && bytes.Equal(key, []byte("new")) {
+func (k keyholders) ChangeKeys(_ context.Context, change apitype.KeyChange, key []byte) []apitype.KeyHolder {
+	if change == apitype.UseKey && bytes.Equal(key, []byte("new")) {
 		k[1].Err = errors.New("no answer")
 	}
 	return k

@@ -4,8 +4,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // keyChange is the JSON form of one change in a key's history.
@@ -16,7 +17,7 @@ type keyChange struct {
 	Value   []byte
 	Flags   uint64
 	Session string
-	By      ChangeOrigin
+	By      apitype.ChangeOrigin
 	Purged  bool `json:",omitempty"`
 }
 
@@ -33,7 +34,7 @@ func (c *call) keyHistory(o mvcc.ReadOptions) (any, error) {
 	c.w.Header().Set("X-Muster-History-From", strconv.FormatUint(told.Oldest, 10))
 	out := make([]keyChange, len(told.Steps))
 	for i, s := range told.Steps {
-		out[i] = keyChange{Index: s.Index, Time: time.UnixMilli(s.At).UTC(), Op: s.Op, Flags: s.Flags, Session: s.Session, By: ChangeOrigin(s.Origin), Purged: s.Purged}
+		out[i] = keyChange{Index: s.Index, Time: time.UnixMilli(s.At).UTC(), Op: s.Op, Flags: s.Flags, Session: s.Session, By: apitype.ChangeOrigin(s.Origin), Purged: s.Purged}
 		if len(s.Value) > 0 {
 			out[i].Value = s.Value
 		}

@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // keyRead is a KV query that can be made for any key or prefix.

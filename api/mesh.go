@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // configKinds lists the kinds of Consul configuration entries that clients may request. Muster

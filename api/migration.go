@@ -4,9 +4,9 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/health/migration"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // migrationStatus is the response of GET /v1/operator/migration.

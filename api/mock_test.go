@@ -13,11 +13,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 type mockKeys struct {
@@ -137,20 +138,20 @@ func (m *mockLocal) SetServiceMaintenance(_ context.Context, o mvcc.WriteOptions
 }
 
 type mockAgent struct {
-	self       func() Self
-	members    func() []Member
-	membersWAN func() []Member
-	host       func() Host
+	self       func() apitype.Self
+	members    func() []apitype.Member
+	membersWAN func() []apitype.Member
+	host       func() apitype.Host
 	join       func(address string, wan bool) error
 	forceLeave func(node string, wan, prune bool) error
 	leave      func()
 	reload     func() (ReloadReport, error)
 }
 
-func (m *mockAgent) Self() Self           { return m.self() }
-func (m *mockAgent) Members() []Member    { return m.members() }
-func (m *mockAgent) MembersWAN() []Member { return m.membersWAN() }
-func (m *mockAgent) Host() Host           { return m.host() }
+func (m *mockAgent) Self() apitype.Self           { return m.self() }
+func (m *mockAgent) Members() []apitype.Member    { return m.members() }
+func (m *mockAgent) MembersWAN() []apitype.Member { return m.membersWAN() }
+func (m *mockAgent) Host() apitype.Host           { return m.host() }
 func (m *mockAgent) Join(_ context.Context, address string, wan bool) error {
 	return m.join(address, wan)
 }
@@ -165,9 +166,9 @@ func (m *mockAgent) Reload(context.Context) (ReloadReport, error) {
 type mockTelemetry struct {
 	request func(method, path string)
 	failed  func(status int)
-	metrics func() Metrics
+	metrics func() apitype.Metrics
 	text    func() ([]byte, bool)
-	follow  func(context.Context, func(Metrics) error)
+	follow  func(context.Context, func(apitype.Metrics) error)
 	monitor func(context.Context, slog.Level, bool) (<-chan []byte, error)
 }
 
@@ -177,12 +178,12 @@ func (m *mockTelemetry) Requests(path string) func(string, time.Duration, bool) 
 	return func(method string, _ time.Duration, _ bool) { m.request(method, path) }
 }
 func (m *mockTelemetry) RequestFailed(status int) { m.failed(status) }
-func (m *mockTelemetry) MetricsHistory() MetricsHistory {
-	return MetricsHistory{Seconds: 10, Moments: []MetricsMoment{{Requests: 1.5}}}
+func (m *mockTelemetry) MetricsHistory() apitype.MetricsHistory {
+	return apitype.MetricsHistory{Seconds: 10, Moments: []apitype.MetricsMoment{{Requests: 1.5}}}
 }
-func (m *mockTelemetry) Metrics() Metrics           { return m.metrics() }
+func (m *mockTelemetry) Metrics() apitype.Metrics   { return m.metrics() }
 func (m *mockTelemetry) Prometheus() ([]byte, bool) { return m.text() }
-func (m *mockTelemetry) FollowMetrics(ctx context.Context, give func(Metrics) error) {
+func (m *mockTelemetry) FollowMetrics(ctx context.Context, give func(apitype.Metrics) error) {
 	m.follow(ctx, give)
 }
 func (m *mockTelemetry) Monitor(ctx context.Context, level slog.Level, asJSON bool) (<-chan []byte, error) {
@@ -208,7 +209,7 @@ type mocks struct {
 	measure   mockTelemetry
 	operator  mockOperator
 	snapshots mockSnapshots
-	keyring   Keyring
+	keyring   apitype.Keyring
 	events    *mockEvents
 	config    Config
 }
@@ -274,10 +275,10 @@ func newMocks() *mocks {
 			maintenance:   func(string, bool, string) error { return nil },
 		},
 		agent: mockAgent{
-			self:       func() Self { return Self{} },
-			members:    func() []Member { return nil },
-			membersWAN: func() []Member { return nil },
-			host:       func() Host { return Host{} },
+			self:       func() apitype.Self { return apitype.Self{} },
+			members:    func() []apitype.Member { return nil },
+			membersWAN: func() []apitype.Member { return nil },
+			host:       func() apitype.Host { return apitype.Host{} },
 			join:       func(string, bool) error { return nil },
 			forceLeave: func(string, bool, bool) error { return nil },
 			leave:      func() {},
@@ -287,21 +288,23 @@ func newMocks() *mocks {
 			request: func(string, string) {},
 			failed:  func(int) {},
 			text:    func() ([]byte, bool) { return nil, false },
-			metrics: func() Metrics { return Metrics{} },
-			follow:  func(context.Context, func(Metrics) error) {},
+			metrics: func() apitype.Metrics { return apitype.Metrics{} },
+			follow:  func(context.Context, func(apitype.Metrics) error) {},
 			monitor: func(context.Context, slog.Level, bool) (<-chan []byte, error) {
 				return nil, errors.New("nobody follows the log here")
 			},
 		},
 		operator: mockOperator{
-			raft:     func(mvcc.ReadOptions) (RaftConfiguration, error) { return RaftConfiguration{}, nil },
-			remove:   func(string, PeerName) error { return nil },
+			raft:     func(mvcc.ReadOptions) (apitype.RaftConfiguration, error) { return apitype.RaftConfiguration{}, nil },
+			remove:   func(string, apitype.PeerName) error { return nil },
 			transfer: func(string, string) error { return nil },
-			config:   func(mvcc.ReadOptions) (AutopilotConfig, error) { return DefaultAutopilot(), nil },
-			set:      func(string, AutopilotConfig, *uint64) (bool, error) { return true, nil },
-			health:   func(mvcc.ReadOptions) (AutopilotHealth, error) { return AutopilotHealth{Healthy: true}, nil },
-			state:    func(mvcc.ReadOptions) (AutopilotState, error) { return AutopilotState{}, nil },
-			usage: func(context.Context, mvcc.ReadOptions, bool) (map[string]Usage, mvcc.Meta, error) {
+			config:   func(mvcc.ReadOptions) (apitype.AutopilotConfig, error) { return DefaultAutopilot(), nil },
+			set:      func(string, apitype.AutopilotConfig, *uint64) (bool, error) { return true, nil },
+			health: func(mvcc.ReadOptions) (apitype.AutopilotHealth, error) {
+				return apitype.AutopilotHealth{Healthy: true}, nil
+			},
+			state: func(mvcc.ReadOptions) (apitype.AutopilotState, error) { return apitype.AutopilotState{}, nil },
+			usage: func(context.Context, mvcc.ReadOptions, bool) (map[string]apitype.Usage, mvcc.Meta, error) {
 				return nil, here, nil
 			},
 		},

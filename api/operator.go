@@ -4,7 +4,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // raftProtocol is the Raft protocol version that the API reports for every server.
@@ -65,9 +66,9 @@ func raftConfiguration(c *call) (any, error) {
 
 // removePeer removes one server from the Raft configuration.
 func removePeer(c *call) (any, error) {
-	p := PeerName{ID: c.value("id"), Address: c.value("address")}
+	p := apitype.PeerName{ID: c.value("id"), Address: c.value("address")}
 	switch {
-	case p == PeerName{}:
+	case p == apitype.PeerName{}:
 		return nil, badRequest(textNoPeer)
 	case p.ID != "" && p.Address != "":
 		return nil, badRequest(textTwoPeers)
@@ -112,7 +113,7 @@ type usage struct {
 	BillableServiceInstances int
 }
 
-func newUsage(u Usage) usage {
+func newUsage(u apitype.Usage) usage {
 	connect := make(map[string]int, len(meshKinds))
 	for _, kind := range meshKinds {
 		connect[kind] = u.Connect[kind]

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/muster-sd/muster/api/apitype"
 )
 
 // span is a duration that is always encoded as a JSON string, such as "10s".
@@ -31,7 +33,7 @@ type autopilotConfig struct {
 	ModifyIndex             uint64
 }
 
-func newAutopilotConfig(a AutopilotConfig) autopilotConfig {
+func newAutopilotConfig(a apitype.AutopilotConfig) autopilotConfig {
 	return autopilotConfig{
 		a.CleanupDeadServers, span(a.LastContactThreshold), a.MaxTrailingLogs, a.MinQuorum, span(a.ServerStabilizationTime),
 		a.RedundancyZoneTag, a.DisableUpgradeMigration, a.UpgradeVersionTag, a.CreateIndex, a.ModifyIndex,
@@ -39,8 +41,8 @@ func newAutopilotConfig(a AutopilotConfig) autopilotConfig {
 }
 
 // config converts a request body to an AutopilotConfig. It ignores CreateIndex and ModifyIndex.
-func (a autopilotConfig) config() AutopilotConfig {
-	return AutopilotConfig{
+func (a autopilotConfig) config() apitype.AutopilotConfig {
+	return apitype.AutopilotConfig{
 		CleanupDeadServers:      a.CleanupDeadServers,
 		LastContactThreshold:    time.Duration(a.LastContactThreshold),
 		MaxTrailingLogs:         a.MaxTrailingLogs,
@@ -155,7 +157,7 @@ type autopilotServer struct {
 	NodeType    string
 }
 
-func newAutopilotServer(s ServerHealth) autopilotServer {
+func newAutopilotServer(s apitype.ServerHealth) autopilotServer {
 	status := "non-voter"
 	switch {
 	case s.Leader:

@@ -7,42 +7,43 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 type mockOperator struct {
-	raft     func(mvcc.ReadOptions) (RaftConfiguration, error)
-	remove   func(dc string, p PeerName) error
+	raft     func(mvcc.ReadOptions) (apitype.RaftConfiguration, error)
+	remove   func(dc string, p apitype.PeerName) error
 	transfer func(dc, id string) error
-	config   func(mvcc.ReadOptions) (AutopilotConfig, error)
-	set      func(dc string, c AutopilotConfig, cas *uint64) (bool, error)
-	health   func(mvcc.ReadOptions) (AutopilotHealth, error)
-	state    func(mvcc.ReadOptions) (AutopilotState, error)
-	usage    func(context.Context, mvcc.ReadOptions, bool) (map[string]Usage, mvcc.Meta, error)
+	config   func(mvcc.ReadOptions) (apitype.AutopilotConfig, error)
+	set      func(dc string, c apitype.AutopilotConfig, cas *uint64) (bool, error)
+	health   func(mvcc.ReadOptions) (apitype.AutopilotHealth, error)
+	state    func(mvcc.ReadOptions) (apitype.AutopilotState, error)
+	usage    func(context.Context, mvcc.ReadOptions, bool) (map[string]apitype.Usage, mvcc.Meta, error)
 }
 
-func (m *mockOperator) RaftConfiguration(_ context.Context, o mvcc.ReadOptions) (RaftConfiguration, error) {
+func (m *mockOperator) RaftConfiguration(_ context.Context, o mvcc.ReadOptions) (apitype.RaftConfiguration, error) {
 	return m.raft(o)
 }
-func (m *mockOperator) RemovePeer(_ context.Context, o mvcc.WriteOptions, p PeerName) error {
+func (m *mockOperator) RemovePeer(_ context.Context, o mvcc.WriteOptions, p apitype.PeerName) error {
 	return m.remove(o.Datacenter, p)
 }
 func (m *mockOperator) TransferLeader(_ context.Context, o mvcc.WriteOptions, id string) error {
 	return m.transfer(o.Datacenter, id)
 }
-func (m *mockOperator) AutopilotConfig(_ context.Context, o mvcc.ReadOptions) (AutopilotConfig, error) {
+func (m *mockOperator) AutopilotConfig(_ context.Context, o mvcc.ReadOptions) (apitype.AutopilotConfig, error) {
 	return m.config(o)
 }
-func (m *mockOperator) SetAutopilot(_ context.Context, o mvcc.WriteOptions, c AutopilotConfig, cas *uint64) (bool, error) {
+func (m *mockOperator) SetAutopilot(_ context.Context, o mvcc.WriteOptions, c apitype.AutopilotConfig, cas *uint64) (bool, error) {
 	return m.set(o.Datacenter, c, cas)
 }
-func (m *mockOperator) AutopilotHealth(_ context.Context, o mvcc.ReadOptions) (AutopilotHealth, error) {
+func (m *mockOperator) AutopilotHealth(_ context.Context, o mvcc.ReadOptions) (apitype.AutopilotHealth, error) {
 	return m.health(o)
 }
-func (m *mockOperator) AutopilotState(_ context.Context, o mvcc.ReadOptions) (AutopilotState, error) {
+func (m *mockOperator) AutopilotState(_ context.Context, o mvcc.ReadOptions) (apitype.AutopilotState, error) {
 	return m.state(o)
 }
-func (m *mockOperator) Usage(ctx context.Context, o mvcc.ReadOptions, global bool) (map[string]Usage, mvcc.Meta, error) {
+func (m *mockOperator) Usage(ctx context.Context, o mvcc.ReadOptions, global bool) (map[string]apitype.Usage, mvcc.Meta, error) {
 	return m.usage(ctx, o, global)
 }
 
@@ -55,15 +56,15 @@ var (
 func TestRaftConfiguration(t *testing.T) {
 	m := newMocks()
 	var asked []mvcc.ReadOptions
-	m.operator.raft = func(o mvcc.ReadOptions) (RaftConfiguration, error) {
+	m.operator.raft = func(o mvcc.ReadOptions) (apitype.RaftConfiguration, error) {
 		asked = append(asked, o)
 		if o.Datacenter != "" {
-			return RaftConfiguration{}, noPath
+			return apitype.RaftConfiguration{}, noPath
 		}
 		if o.Mode == mvcc.Consistent {
-			return RaftConfiguration{}, nil
+			return apitype.RaftConfiguration{}, nil
 		}
-		return RaftConfiguration{Index: 9, Servers: []RaftServer{
+		return apitype.RaftConfiguration{Index: 9, Servers: []apitype.RaftServer{
 			{ID: "a", Node: "n1", Address: "10.0.0.1:8300", Leader: true, Voter: true, LastIndex: 12},
 			{ID: "b", Address: "10.0.0.2:8300", LastIndex: 11},
 		}}, nil
@@ -95,7 +96,7 @@ func TestRaftConfiguration(t *testing.T) {
 func TestRemovePeer(t *testing.T) {
 	m := newMocks()
 	var got []string
-	m.operator.remove = func(dc string, p PeerName) error {
+	m.operator.remove = func(dc string, p apitype.PeerName) error {
 		got = append(got, fmt.Sprintf("%s %+v", dc, p))
 		switch {
 		case dc == "dc9":
@@ -152,7 +153,7 @@ func TestTransferLeader(t *testing.T) {
 
 func TestAutopilotConfiguration(t *testing.T) {
 	m := newMocks()
-	m.operator.config = func(o mvcc.ReadOptions) (AutopilotConfig, error) {
+	m.operator.config = func(o mvcc.ReadOptions) (apitype.AutopilotConfig, error) {
 		c := DefaultAutopilot()
 		c.CreateIndex, c.ModifyIndex = 4, 6
 		if o.Datacenter == "x" {
@@ -161,7 +162,7 @@ func TestAutopilotConfiguration(t *testing.T) {
 		return c, nil
 	}
 	var got []string
-	m.operator.set = func(dc string, c AutopilotConfig, cas *uint64) (bool, error) {
+	m.operator.set = func(dc string, c apitype.AutopilotConfig, cas *uint64) (bool, error) {
 		text := fmt.Sprintf("%s %v", dc, c)
 		if cas == nil {
 			got = append(got, text)
@@ -200,9 +201,9 @@ func TestAutopilotConfiguration(t *testing.T) {
 }
 
 // pair returns the health of two servers. The second server is unhealthy.
-func pair() []ServerHealth {
+func pair() []apitype.ServerHealth {
 	since := time.Date(2024, 5, 6, 7, 8, 9, 0, time.FixedZone("east", 3600))
-	return []ServerHealth{
+	return []apitype.ServerHealth{
 		{ID: "a", Name: "n1", Address: "10.0.0.1:8300", Status: "alive", Version: "1.21.4", Leader: true, Voter: true, Healthy: true,
 			LastTerm: 2, LastIndex: 10, StableSince: since, Meta: map[string]string{"rack": "r1"}},
 		{ID: "b", Name: "n2", Address: "10.0.0.2:8300", Status: "failed", Version: "1.21.4", LastContact: 1500 * time.Millisecond,
@@ -213,8 +214,8 @@ func pair() []ServerHealth {
 func TestAutopilotHealth(t *testing.T) {
 	m := newMocks()
 	servers := pair()
-	m.operator.health = func(mvcc.ReadOptions) (AutopilotHealth, error) {
-		return AutopilotHealth{Healthy: len(servers) == 1, FailureTolerance: len(servers) - 1, Servers: servers}, nil
+	m.operator.health = func(mvcc.ReadOptions) (apitype.AutopilotHealth, error) {
+		return apitype.AutopilotHealth{Healthy: len(servers) == 1, FailureTolerance: len(servers) - 1, Servers: servers}, nil
 	}
 	const first = `{"ID":"a","Name":"n1","Address":"10.0.0.1:8300","SerfStatus":"alive","Version":"1.21.4","Leader":true,"LastContact":"0s",` +
 		`"LastTerm":2,"LastIndex":10,"Healthy":true,"Voter":true,"StableSince":"2024-05-06T06:08:09Z"}`
@@ -229,15 +230,15 @@ func TestAutopilotHealth(t *testing.T) {
 	run(t, h, []exchange{
 		{request: "GET /v1/operator/autopilot/health", status: 200, body: `{"Healthy":true,"FailureTolerance":0,"Servers":[` + first + "]}"},
 	})
-	m.operator.health = func(mvcc.ReadOptions) (AutopilotHealth, error) { return AutopilotHealth{}, noLeader }
+	m.operator.health = func(mvcc.ReadOptions) (apitype.AutopilotHealth, error) { return apitype.AutopilotHealth{}, noLeader }
 	run(t, h, []exchange{{request: "GET /v1/operator/autopilot/health", status: 500, body: "No cluster leader"}})
 }
 
 func TestAutopilotState(t *testing.T) {
 	m := newMocks()
-	m.operator.state = func(mvcc.ReadOptions) (AutopilotState, error) {
-		servers := append(pair(), ServerHealth{ID: "c", Voter: true})
-		return AutopilotState{AutopilotHealth: AutopilotHealth{FailureTolerance: 1, Servers: servers}, OptimisticFailureTolerance: 2}, nil
+	m.operator.state = func(mvcc.ReadOptions) (apitype.AutopilotState, error) {
+		servers := append(pair(), apitype.ServerHealth{ID: "c", Voter: true})
+		return apitype.AutopilotState{AutopilotHealth: apitype.AutopilotHealth{FailureTolerance: 1, Servers: servers}, OptimisticFailureTolerance: 2}, nil
 	}
 	h := m.handler(t)
 	run(t, h, []exchange{{request: "GET /v1/operator/autopilot/state", status: 200, body: `{"Healthy":false,"FailureTolerance":1,"OptimisticFailureTolerance":2,"Servers":{` +
@@ -248,7 +249,7 @@ func TestAutopilotState(t *testing.T) {
 		`"c":{"ID":"c","Name":"","Address":"","NodeStatus":"","Version":"","LastContact":"0s","LastTerm":0,"LastIndex":0,` +
 		`"Healthy":false,"StableSince":"0001-01-01T00:00:00Z","ReadReplica":false,"Status":"voter","Meta":{},"NodeType":"voter"}},` +
 		`"Leader":"a","Voters":["a","c"]}`}})
-	m.operator.state = func(mvcc.ReadOptions) (AutopilotState, error) { return AutopilotState{}, nil }
+	m.operator.state = func(mvcc.ReadOptions) (apitype.AutopilotState, error) { return apitype.AutopilotState{}, nil }
 	run(t, h, []exchange{{request: "GET /v1/operator/autopilot/state", status: 200,
 		body: `{"Healthy":false,"FailureTolerance":0,"OptimisticFailureTolerance":0,"Servers":{},"Leader":"","Voters":[]}`}})
 }
@@ -256,10 +257,10 @@ func TestAutopilotState(t *testing.T) {
 func TestUsage(t *testing.T) {
 	m := newMocks()
 	var asked []string
-	m.operator.usage = func(ctx context.Context, o mvcc.ReadOptions, global bool) (map[string]Usage, mvcc.Meta, error) {
+	m.operator.usage = func(ctx context.Context, o mvcc.ReadOptions, global bool) (map[string]apitype.Usage, mvcc.Meta, error) {
 		asked = append(asked, fmt.Sprintf("%v %v %v", o.Mode, o.Index, global))
 		meta := mvcc.Meta{Index: 31, Mode: o.Mode, LastContact: 12 * time.Millisecond}
-		return map[string]Usage{"dc1": {Nodes: 2, Services: 4, Instances: 5, Billable: 3, Connect: map[string]int{"connect-native": 1}}}, meta, nil
+		return map[string]apitype.Usage{"dc1": {Nodes: 2, Services: 4, Instances: 5, Billable: 3, Connect: map[string]int{"connect-native": 1}}}, meta, nil
 	}
 	h := m.handler(t)
 	const counted = `{"Usage":{"dc1":{"Nodes":2,"Services":4,"ServiceInstances":5,"ConnectServiceInstances":{"api-gateway":0,"connect-native":1,` +

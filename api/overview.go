@@ -6,10 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/health/verdict"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // The values of [Member.Status], and of a member's "role" tag, that the overview compares.
@@ -82,7 +83,7 @@ func healthOverview(c *call) (any, error) {
 	if !meta.KnownLeader && !c.isRemote() && !o.Past.Asked() {
 		out.Servers, out.Clients = c.countMembers(report.Restricted)
 	}
-	held, err := c.heldWhere(func(i HeldInstance) bool { return i.Service != "" })
+	held, err := c.heldWhere(func(i apitype.HeldInstance) bool { return i.Service != "" })
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +98,7 @@ func healthOverview(c *call) (any, error) {
 // readDespiteOutage runs a query, and falls back to a stale read if the leader fails. The stale
 // result may have any age, unless the request has max_stale. There is no fallback for a request
 // with ?consistent or ?leader, or for a point-in-time read.
-func readDespiteOutage[R any](c *call, from Reader, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
+func readDespiteOutage[R any](c *call, from apitype.Reader, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 	if o.Mode != mvcc.Consistent && !c.has("leader") && !o.Past.Asked() {
 		if !c.has("max_stale") {
 			o.MaxStale = 0
@@ -107,7 +108,7 @@ func readDespiteOutage[R any](c *call, from Reader, o mvcc.ReadOptions, q any) (
 		from = fallbackReader{store: from, outage: new(leaderOutage)}
 	}
 	return readDrainable(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
-		return Read[R](ctx, from, o, q)
+		return apitype.Read[R](ctx, from, o, q)
 	})
 }
 
@@ -123,7 +124,7 @@ func (c *call) countMembers(filtered bool) (servers, clients overview.Agents) {
 			return servers, clients
 		}
 	}
-	byName := func(a, b Member) int { return cmp.Compare(a.Name, b.Name) }
+	byName := func(a, b apitype.Member) int { return cmp.Compare(a.Name, b.Name) }
 	for _, m := range slices.SortedFunc(slices.Values(c.h.Agent.Members()), byName) {
 		switch {
 		case (m.Status != memberAlive && m.Status != memberFailed) || !reader.canRead(acl.Node, m.Name):

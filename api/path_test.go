@@ -9,10 +9,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // namesAsked returns a Handler whose mock dependencies record each name that they are asked to read
@@ -75,13 +76,13 @@ func namesAsked(t *testing.T) (h *Handler, asked *[]string) {
 	m.local.maintenance = func(id string, _ bool, _ string) error { note(id); return nil }
 	m.agent.forceLeave = func(node string, _, _ bool) error { note(node); return nil }
 	why := &mockWhy{
-		service: func(_ mvcc.ReadOptions, name string) (*ServiceReasons, mvcc.Meta, error) {
+		service: func(_ mvcc.ReadOptions, name string) (*apitype.ServiceReasons, mvcc.Meta, error) {
 			note(name)
-			return &ServiceReasons{}, here, nil
+			return &apitype.ServiceReasons{}, here, nil
 		},
-		instance: func(_ mvcc.ReadOptions, id string) (*AgentReasons, mvcc.Meta, error) {
+		instance: func(_ mvcc.ReadOptions, id string) (*apitype.AgentReasons, mvcc.Meta, error) {
 			note(id)
-			return &AgentReasons{}, here, nil
+			return &apitype.AgentReasons{}, here, nil
 		},
 	}
 	h, err := New(Deps{Config: m.config, Store: m, Status: &m.status,

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Error messages about prepared queries that clients compare.

@@ -3,7 +3,7 @@ package api
 import (
 	"testing"
 
-	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
 )
 
 func TestReleasedRoutes(t *testing.T) {

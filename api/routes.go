@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/limit/fair"
 )
 
 // route is an entry of the route table. Its pattern may end in the variable "*" or contain the
@@ -179,8 +180,8 @@ func resources() []route {
 		{pattern: "/v1/operator/autopilot/health", verbs: get(reading(operatorResource).atTarget(), requireOperator(autopilotHealth))},
 		{pattern: "/v1/operator/autopilot/state", verbs: get(reading(operatorResource).atTarget(), requireOperator(autopilotState))},
 		{pattern: "/v1/operator/keyring", body: inAllWrites, audit: auditSecrets, verbs: []verb{
-			{http.MethodGet, reading(keyringResource), requireKeyring(listKeyring)}, {http.MethodPost, writing(keyringResource), requireKeyring(changeKeyring(InstallKey))},
-			{http.MethodPut, writing(keyringResource), requireKeyring(changeKeyring(UseKey))}, {http.MethodDelete, writing(keyringResource), requireKeyring(changeKeyring(RemoveKey))},
+			{http.MethodGet, reading(keyringResource), requireKeyring(listKeyring)}, {http.MethodPost, writing(keyringResource), requireKeyring(changeKeyring(apitype.InstallKey))},
+			{http.MethodPut, writing(keyringResource), requireKeyring(changeKeyring(apitype.UseKey))}, {http.MethodDelete, writing(keyringResource), requireKeyring(changeKeyring(apitype.RemoveKey))},
 		}},
 		{pattern: "/v1/operator/doctor", verbs: get(byHandler, examine)},
 		{pattern: "/v1/operator/usage", verbs: get(byState, requireOperator(operatorUsage))},

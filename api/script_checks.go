@@ -6,7 +6,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 const textAnonymousScript = "Permission denied: an anonymous client on another host, or a web page, may not register a script check; " +

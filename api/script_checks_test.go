@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/rights"
+	"github.com/muster-sd/muster/agent/auth/enforce"
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
@@ -37,7 +37,7 @@ func TestScriptChecksFromOtherHosts(t *testing.T) {
 		"left to the local registry": {check: script, from: other, disabled: true},
 	} {
 		g := newGuarded(t)
-		g.rights = rights.New(rights.Config{Scope: acl.Scope{Datacenter: "dc1", Open: true}, Now: g.rights.Now})
+		g.rights = enforce.New(enforce.Config{Scope: acl.Scope{Datacenter: "dc1", Open: true}, Now: g.rights.Now})
 		h := g.http
 		if h.Config.ACLDefaultPolicy = c.policy; c.policy == "" {
 			h.Access = nil

@@ -8,7 +8,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // requireSnapshots wraps a handler so that it responds with status 501 if [Deps.Snapshots] is nil.
@@ -47,74 +48,25 @@ func saveSnapshot(c *call) (any, error) {
 	return streamed{}, nil
 }
 
-// RestoreOptions are the parameters of a restore.
-type RestoreOptions struct {
-	// DiscardStores allows restoring a snapshot even if that would erase the data of the etcd or
-	// ZooKeeper store.
-	DiscardStores bool
-	// DiscardRegistrations also rolls back the instances of agents and shared nodes to those in the
-	// snapshot. By default, a restore keeps their current instances.
-	DiscardRegistrations bool
-	// ReviveTokens also restores the ACL tokens that the cluster has deleted since it saved the
-	// snapshot. By default, a restore omits them.
-	ReviveTokens bool
-	// DryRun returns the report or the error of the restore, but changes nothing.
-	DryRun bool
-}
-
-// RestoreReport is the response to a restore with ?report, and to a dry run.
-type RestoreReport struct {
-	// RegistrationsKept reports whether the restore keeps the current instances of agents and
-	// shared nodes. It is false with DiscardRegistrations.
-	RegistrationsKept bool
-	// Kept is the number of current instances of agents and shared nodes. Critical and Omitted
-	// count instances that were deregistered after the snapshot was taken. The Critical instances
-	// are restored with critical checks, and the Omitted instances are not restored.
-	Kept, Critical, Omitted int
-	// UndoneTokenCount is the number of current ACL tokens that the restore deletes, because the
-	// snapshot lacks them. UndoneTokens may list only some of those tokens.
-	UndoneTokenCount int
-	UndoneTokens     []UndoneToken `json:",omitempty"`
-	// RevivedTokenCount is the number of deleted, unexpired ACL tokens that the restore brings
-	// back. RevivedTokens may list only some of those tokens.
-	RevivedTokenCount int
-	RevivedTokens     []UndoneToken `json:",omitempty"`
-	// OmittedTokenCount is the number of the snapshot's unexpired ACL tokens that the restore omits,
-	// because the cluster has deleted them. OmittedTokens may list only some of those tokens.
-	OmittedTokenCount int
-	OmittedTokens     []UndoneToken `json:",omitempty"`
-	// KeptTokenCount is the number of current management tokens that the restore keeps instead of
-	// reverting them, because it omits a management token. KeptTokens may list only some of them.
-	KeptTokenCount int
-	KeptTokens     []UndoneToken `json:",omitempty"`
-}
-
-// UndoneToken describes an ACL token in a [RestoreReport].
-type UndoneToken struct {
-	AccessorID, Description string
-	// Node and Service are the names in the token's first node identity and first service identity.
-	Node, Service string `json:",omitempty"`
-}
-
 // readRestore parses the options of a restore request, and returns a reader for the snapshot in the
 // request body.
-func (c *call) readRestore() (*upload, RestoreOptions, error) {
+func (c *call) readRestore() (*upload, apitype.RestoreOptions, error) {
 	if c.r.ContentLength > maxRestore {
-		return nil, RestoreOptions{}, archiveTooLarge()
+		return nil, apitype.RestoreOptions{}, archiveTooLarge()
 	}
 	stores, storesErr := c.boolean("discard-stores")
 	registrations, registrationsErr := c.boolean("discard-registrations")
 	revive, reviveErr := c.boolean("revive-tokens")
 	_, err := c.boolean("report")
 	if err = cmp.Or(storesErr, registrationsErr, reviveErr, err); err != nil {
-		return nil, RestoreOptions{}, badRequest("%v. It must be empty, true or false", err)
+		return nil, apitype.RestoreOptions{}, badRequest("%v. It must be empty, true or false", err)
 	}
 	in := &upload{
 		body:       http.MaxBytesReader(c.w, c.r.Body, maxRestore),
 		connection: http.NewResponseController(c.w),
 	}
 	in.renewDeadline()
-	return in, RestoreOptions{DiscardStores: stores, DiscardRegistrations: registrations, ReviveTokens: revive}, nil
+	return in, apitype.RestoreOptions{DiscardStores: stores, DiscardRegistrations: registrations, ReviveTokens: revive}, nil
 }
 
 // dryRunRestore reports what a restore would do.

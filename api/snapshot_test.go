@@ -14,7 +14,8 @@ import (
 	"testing/iotest"
 	"time"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 type mockSnapshots struct {
@@ -25,11 +26,11 @@ type mockSnapshots struct {
 func (m *mockSnapshots) Save(_ context.Context, o mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error {
 	return m.save(o, begin)
 }
-func (m *mockSnapshots) Restore(_ context.Context, w mvcc.WriteOptions, r io.Reader, o RestoreOptions) (RestoreReport, error) {
+func (m *mockSnapshots) Restore(_ context.Context, w mvcc.WriteOptions, r io.Reader, o apitype.RestoreOptions) (apitype.RestoreReport, error) {
 	if o.DryRun {
-		return RestoreReport{}, nil
+		return apitype.RestoreReport{}, nil
 	}
-	return RestoreReport{}, m.restore(w.Datacenter, r)
+	return apitype.RestoreReport{}, m.restore(w.Datacenter, r)
 }
 
 func TestSaveSnapshot(t *testing.T) {

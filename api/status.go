@@ -3,7 +3,7 @@ package api
 import (
 	"context"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // statusLeader returns the address of the leader's server port, or "" if no leader is known.

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // streamed is the result of a handler that has written its own response.

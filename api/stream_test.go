@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // lateAccess fails token lookups until the time from, and denies the token after the time expiry.

@@ -3,7 +3,7 @@ package api
 import (
 	"cmp"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // tagWAN is the key of the tagged address that other datacenters use.

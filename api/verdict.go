@@ -1,8 +1,9 @@
 package api
 
 import (
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/health/verdict"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // judgeOverview returns the verdict on a datacenter's health. It combines the overview r with the
@@ -17,25 +18,13 @@ func (c *call) judgeOverview(o mvcc.ReadOptions, r *overviewResponse) *verdict.V
 		e.NotExamined = "that is possible only for the present"
 		return verdict.Judge(&e)
 	}
-	switch d, err := c.h.Doctor.Examine(c.r.Context(), mvcc.ReadOptions{Token: o.Token, Datacenter: o.Datacenter}, Examination{Recent: true}); {
+	switch d, err := c.h.Doctor.Examine(c.r.Context(), mvcc.ReadOptions{Token: o.Token, Datacenter: o.Datacenter}, apitype.Examination{Recent: true}); {
 	case mvcc.CodeOf(err) == mvcc.Denied:
 		e.NotExamined = "that requires operator:read"
 	case err != nil:
 		e.NotExamined = err.Error()
 	default:
-		e.Diagnosis = d.evidence()
+		e.Diagnosis = d.Evidence()
 	}
 	return verdict.Judge(&e)
-}
-
-func (d *Diagnosis) evidence() *verdict.Diagnosis {
-	out := new(verdict.Diagnosis)
-	for _, c := range d.Causes {
-		out.Causes = append(out.Causes, verdict.Cause{Severity: verdict.Level(c.Severity), Kind: c.Kind, Summary: c.Summary,
-			Nodes: c.Nodes, Services: c.Services, Urgent: c.Urgent, Deliberate: c.Deliberate})
-	}
-	for _, u := range d.Unchecked {
-		out.Unchecked = append(out.Unchecked, verdict.Unchecked{Reason: u.Reason})
-	}
-	return out
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // watchTypes lists the types of watches, in the order in which the events of one log entry are

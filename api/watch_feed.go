@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog/consumer"
-	"github.com/muster-sd/muster/kv/cache"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/limit/cache"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // feeds holds the running feeds. Change streams share a [feed] if they have the same watches and

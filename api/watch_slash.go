@@ -7,9 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // A change stream treats a key or prefix with a leading slash as [keyRead] does: it watches the
@@ -57,13 +58,13 @@ func (w *watchSet) addFallbacks(c *call) error {
 // changes returns the changes of all watches after the index since, or their current state if since
 // is zero. If visibility is not empty, the query is denied unless the caller's ACL visibility still
 // equals it.
-func (w *watchSet) changes(ctx context.Context, store Reader, o mvcc.ReadOptions, since uint64, visibility string) (*health.Changed, mvcc.Meta, error) {
+func (w *watchSet) changes(ctx context.Context, store apitype.Reader, o mvcc.ReadOptions, since uint64, visibility string) (*health.Changed, mvcc.Meta, error) {
 	q := &health.Changes{Of: slices.Clip(w.items), Since: since, Sight: visibility}
 	for _, i := range w.fallbacks {
 		fallback, _ := withoutSlash(w.items[i])
 		q.Of = append(q.Of, fallback)
 	}
-	all, meta, err := Read[*health.Changed](ctx, store, o, q)
+	all, meta, err := apitype.Read[*health.Changed](ctx, store, o, q)
 	meta.Pin = nil // a stream keeps meta, and can outlast the result by days
 	if err != nil || len(w.fallbacks) == 0 {
 		return all, meta, err
@@ -100,7 +101,7 @@ func (w *watchSet) changes(ctx context.Context, store Reader, o mvcc.ReadOptions
 // mergeSteps merges the changes of watch i's literal name and of its fallback name into the changes
 // that the client sees. both holds the steps of the two names in log order. Within one log entry,
 // the step of the literal name comes first.
-func (w *watchSet) mergeSteps(ctx context.Context, store Reader, i int, both []health.Step) ([]health.Step, error) {
+func (w *watchSet) mergeSteps(ctx context.Context, store apitype.Reader, i int, both []health.Step) ([]health.Step, error) {
 	fallback, _ := withoutSlash(w.items[i])
 	literals, err := w.countAt(ctx, store, w.items[i], both[0].Index-1)
 	if err != nil {
@@ -132,9 +133,9 @@ func (w *watchSet) mergeSteps(ctx context.Context, store Reader, i int, both []h
 }
 
 // countAt returns the number of keys that a watch matched at an index.
-func (w *watchSet) countAt(ctx context.Context, store Reader, f health.Followed, index uint64) (int, error) {
+func (w *watchSet) countAt(ctx context.Context, store apitype.Reader, f health.Followed, index uint64) (int, error) {
 	if f.Kind == health.FollowPrefix {
-		keys, _, err := Read[[]string](ctx, store, w.optionsAt(index), &kv.Keys{Prefix: f.Name})
+		keys, _, err := apitype.Read[[]string](ctx, store, w.optionsAt(index), &kv.Keys{Prefix: f.Name})
 		return len(keys), err
 	}
 	rows, err := w.rowsAt(ctx, store, f, index)
@@ -142,7 +143,7 @@ func (w *watchSet) countAt(ctx context.Context, store Reader, f health.Followed,
 }
 
 // rowsAt returns the keys that a watch matched at an index.
-func (w *watchSet) rowsAt(ctx context.Context, store Reader, f health.Followed, index uint64) (health.Rows, error) {
+func (w *watchSet) rowsAt(ctx context.Context, store apitype.Reader, f health.Followed, index uint64) (health.Rows, error) {
 	value, _, err := store.Read(ctx, w.optionsAt(index), f.Query())
 	return health.RowsOf(value), err
 }

@@ -5,8 +5,9 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // requireWhy wraps a handler so that it responds with status 501 if [Deps.Why] is nil.
@@ -31,7 +32,7 @@ func catalogWhy(c *call) (any, error) {
 	from := readerFunc(func(ctx context.Context, o mvcc.ReadOptions, _ any) (any, mvcc.Meta, error) {
 		return c.h.Why.WhyService(ctx, o, c.rest)
 	})
-	reasons, meta, err := readDespiteOutage[*ServiceReasons](c, from, o, nil)
+	reasons, meta, err := readDespiteOutage[*apitype.ServiceReasons](c, from, o, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +66,7 @@ func catalogWhy(c *call) (any, error) {
 
 // readable removes the instances that the caller could not read in the catalog. They come from the
 // agent's local state, so no server has filtered them.
-func (c *call) readable(instances []*LocalOnlyInstance) ([]*LocalOnlyInstance, error) {
+func (c *call) readable(instances []*apitype.LocalOnlyInstance) ([]*apitype.LocalOnlyInstance, error) {
 	if len(instances) == 0 {
 		return nil, nil
 	}
@@ -73,7 +74,7 @@ func (c *call) readable(instances []*LocalOnlyInstance) ([]*LocalOnlyInstance, e
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(instances, func(in *LocalOnlyInstance) bool {
+	return slices.DeleteFunc(instances, func(in *apitype.LocalOnlyInstance) bool {
 		return !reader.canRead(acl.Service, in.Service) || !reader.canRead(acl.Node, in.Node)
 	}), nil
 }

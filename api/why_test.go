@@ -8,28 +8,29 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 type mockWhy struct {
-	service  func(mvcc.ReadOptions, string) (*ServiceReasons, mvcc.Meta, error)
-	instance func(mvcc.ReadOptions, string) (*AgentReasons, mvcc.Meta, error)
-	dns      func(o mvcc.ReadOptions, name, kind string) (*DNSReasons, mvcc.Meta, error)
+	service  func(mvcc.ReadOptions, string) (*apitype.ServiceReasons, mvcc.Meta, error)
+	instance func(mvcc.ReadOptions, string) (*apitype.AgentReasons, mvcc.Meta, error)
+	dns      func(o mvcc.ReadOptions, name, kind string) (*apitype.DNSReasons, mvcc.Meta, error)
 }
 
-func (m *mockWhy) WhyService(_ context.Context, o mvcc.ReadOptions, service string) (*ServiceReasons, mvcc.Meta, error) {
+func (m *mockWhy) WhyService(_ context.Context, o mvcc.ReadOptions, service string) (*apitype.ServiceReasons, mvcc.Meta, error) {
 	return m.service(o, service)
 }
-func (m *mockWhy) WhyInstance(_ context.Context, o mvcc.ReadOptions, id string) (*AgentReasons, mvcc.Meta, error) {
+func (m *mockWhy) WhyInstance(_ context.Context, o mvcc.ReadOptions, id string) (*apitype.AgentReasons, mvcc.Meta, error) {
 	return m.instance(o, id)
 }
-func (m *mockWhy) WhyDNS(_ context.Context, o mvcc.ReadOptions, name, kind string) (*DNSReasons, mvcc.Meta, error) {
+func (m *mockWhy) WhyDNS(_ context.Context, o mvcc.ReadOptions, name, kind string) (*apitype.DNSReasons, mvcc.Meta, error) {
 	return m.dns(o, name, kind)
 }
 
 // whyHandler returns a Handler with mock dependencies and the given Why.
-func whyHandler(t *testing.T, why Why) *Handler {
+func whyHandler(t *testing.T, why apitype.Why) *Handler {
 	t.Helper()
 	m := newMocks()
 	h, err := New(Deps{Config: m.config, Store: m, Status: &m.status,
@@ -43,23 +44,23 @@ func whyHandler(t *testing.T, why Why) *Handler {
 func TestCatalogWhy(t *testing.T) {
 	var asked []string
 	at := time.Date(2026, 11, 21, 3, 0, 0, 0, time.UTC)
-	reach := HistoryReach{Begins: 5, Time: &at, Text: "history begins at index 5"}
-	full := &ServiceReasons{
+	reach := apitype.HistoryReach{Begins: 5, Time: &at, Text: "history begins at index 5"}
+	full := &apitype.ServiceReasons{
 		Service: "web", Datacenter: "dc1", Agent: "n1", Answering: 1, Passing: 0, History: reach,
-		Instances: []*InstanceReasons{{
+		Instances: []*apitype.InstanceReasons{{
 			Node: "n2", NodeID: "id", NodeAddress: "10.0.0.2", ServiceID: "web-1", Service: "web", Address: "10.0.0.2", Port: 80, Tags: []string{},
 			Weights: catalog.Weights{Passing: 1, Warning: 1},
-			DNS:     DNSVerdict{Default: Verdict{true, 1, []string{}}, Configured: Verdict{true, 1, []string{}}},
-			Passing: Verdict{false, 0, []string{"up"}},
-			Checks: []*CheckReasons{{CheckID: "up", Scope: "service", Status: "warning", ReportedBy: "n2",
-				Turned:  StepReasons{Index: 9, Time: &at, Origin: &ChangeOrigin{Node: "n2", Endpoint: "anti-entropy"}},
-				Written: StepReasons{Unknown: reach.Text}}},
-			Registered: StepReasons{Index: 3, Unknown: reach.Text}, Written: StepReasons{Index: 3, Unknown: reach.Text},
-			Removal: []Removal{{Text: "never"}}, Changes: []*ChangeReasons{{Index: 9, Time: at, Kind: "check turned", CheckID: "up", Fields: []FieldReasons{{"Status", "passing", "warning"}}}},
+			DNS:     apitype.DNSVerdict{Default: apitype.Verdict{true, 1, []string{}}, Configured: apitype.Verdict{true, 1, []string{}}},
+			Passing: apitype.Verdict{false, 0, []string{"up"}},
+			Checks: []*apitype.CheckReasons{{CheckID: "up", Scope: "service", Status: "warning", ReportedBy: "n2",
+				Turned:  apitype.StepReasons{Index: 9, Time: &at, Origin: &apitype.ChangeOrigin{Node: "n2", Endpoint: "anti-entropy"}},
+				Written: apitype.StepReasons{Unknown: reach.Text}}},
+			Registered: apitype.StepReasons{Index: 3, Unknown: reach.Text}, Written: apitype.StepReasons{Index: 3, Unknown: reach.Text},
+			Removal: []apitype.Removal{{Text: "never"}}, Changes: []*apitype.ChangeReasons{{Index: 9, Time: at, Kind: "check turned", CheckID: "up", Fields: []apitype.FieldReasons{{"Status", "passing", "warning"}}}},
 		}},
-		Removed: []*RemovedReasons{},
+		Removed: []*apitype.RemovedReasons{},
 	}
-	h := whyHandler(t, &mockWhy{service: func(o mvcc.ReadOptions, service string) (*ServiceReasons, mvcc.Meta, error) {
+	h := whyHandler(t, &mockWhy{service: func(o mvcc.ReadOptions, service string) (*apitype.ServiceReasons, mvcc.Meta, error) {
 		asked = append(asked, fmt.Sprintf("%s %v %d", service, o.Mode, o.Index))
 		switch service {
 		case "web":
@@ -67,7 +68,7 @@ func TestCatalogWhy(t *testing.T) {
 		case "lost":
 			return nil, mvcc.Meta{}, noLeader
 		}
-		return &ServiceReasons{Service: service, History: reach}, here, nil
+		return &apitype.ServiceReasons{Service: service, History: reach}, here, nil
 	}})
 	const body = `{"Service":"web","Datacenter":"dc1","Agent":"n1","OnlyPassing":false,"Answering":1,"Passing":0,"Instances":[` +
 		`{"Node":"n2","NodeID":"id","NodeAddress":"10.0.0.2","ServiceID":"web-1","Service":"web","Address":"10.0.0.2","Port":80,"Tags":[],"Weights":{"Passing":1,"Warning":1},` +
@@ -99,13 +100,13 @@ func TestCatalogWhy(t *testing.T) {
 
 func TestAgentWhy(t *testing.T) {
 	var asked []string
-	h := whyHandler(t, &mockWhy{instance: func(o mvcc.ReadOptions, id string) (*AgentReasons, mvcc.Meta, error) {
+	h := whyHandler(t, &mockWhy{instance: func(o mvcc.ReadOptions, id string) (*apitype.AgentReasons, mvcc.Meta, error) {
 		asked = append(asked, fmt.Sprintf("%s %v %d", id, o.Mode, o.Index))
 		if id != "web/1" {
 			return nil, mvcc.Meta{}, unknown
 		}
-		return &AgentReasons{Agent: "n1", ServiceID: id, Service: "web", CatalogUnknown: "gone",
-			Local: &LocalReasons{Synced: true, Flaps: 2, FlapWindow: "10m0s", Checks: []*LocalCheckReasons{{CheckID: "up", Kind: "ttl"}}}}, here, nil
+		return &apitype.AgentReasons{Agent: "n1", ServiceID: id, Service: "web", CatalogUnknown: "gone",
+			Local: &apitype.LocalReasons{Synced: true, Flaps: 2, FlapWindow: "10m0s", Checks: []*apitype.LocalCheckReasons{{CheckID: "up", Kind: "ttl"}}}}, here, nil
 	}})
 	run(t, h, []exchange{
 		{request: "GET /v1/agent/why/service/web/1?stale&index=5", status: 200,
@@ -133,8 +134,8 @@ func TestWhyMayBeMissing(t *testing.T) {
 
 func TestCatalogWhyMentionsACLs(t *testing.T) {
 	g := newGuarded(t)
-	g.http.Why = &mockWhy{service: func(mvcc.ReadOptions, string) (*ServiceReasons, mvcc.Meta, error) {
-		return &ServiceReasons{}, here, nil
+	g.http.Why = &mockWhy{service: func(mvcc.ReadOptions, string) (*apitype.ServiceReasons, mvcc.Meta, error) {
+		return &apitype.ServiceReasons{}, here, nil
 	}}
 	if w := g.ask("", "GET /v1/catalog/why/web", ""); w.Code != 404 || !strings.Contains(w.Body.String(), "node:read") {
 		t.Errorf("got %d %s", w.Code, w.Body)

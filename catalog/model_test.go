@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // naive is a simple model of the catalog, made of Go maps without secondary indexes.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 const uuid = "0b3d9c6e-1f2a-4b5c-8d7e-9f0a1b2c3d4e"

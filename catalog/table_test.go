@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // encode appends an encoding of row to dst. Different rows have different encodings.

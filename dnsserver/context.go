@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/internal/limit/fair"
 )
 
 // queryContext is a context with a deadline. It creates the timer only when Done or

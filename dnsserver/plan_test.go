@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/muster-sd/muster/kv/cache"
+	"github.com/muster-sd/muster/internal/limit/cache"
 )
 
 // A service's plan must be computed only once for each change, even if a second query arrives

@@ -12,9 +12,9 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/muster-sd/muster/agent/platformtest"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // running is a server with real sockets.
@@ -89,7 +89,7 @@ func TestSockets(t *testing.T) {
 // A reply must leave from the address that received the query. The kernel would
 // choose another one by default.
 func TestReplyLeavesFromTheAddressAsked(t *testing.T) {
-	platformtest.RequireLoopback(t, "127.0.0.9")
+	testenv.RequireLoopback(t, "127.0.0.9")
 	r := run(t, vectorLookup(), "0.0.0.0:0")
 	_, port, err := net.SplitHostPort(r.udp)
 	if err != nil {

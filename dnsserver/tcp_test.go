@@ -11,7 +11,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // A slow query does not delay later ones, concurrency is bounded, and every query is

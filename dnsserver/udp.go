@@ -9,7 +9,7 @@ import (
 	"runtime"
 	"sync"
 
-	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // packetServer answers the queries of one UDP socket. One goroutine waits for packets, reads them

@@ -16,7 +16,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/muster-sd/muster/agent/platformtest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // countingClient sends queries from one socket, and checks each reply against its query.
@@ -318,7 +318,7 @@ func TestWorkersSendRepliesThatWouldMakeAReaderWait(t *testing.T) {
 // Both implementations of batchIO deliver whole packets, and reply from the address that received
 // the query. A reply that cannot be sent does not affect the replies after it.
 func TestBatchIO(t *testing.T) {
-	platformtest.RequireLoopback(t, "127.0.0.3")
+	testenv.RequireLoopback(t, "127.0.0.3")
 	for kind, open := range map[string]func(*packetSocket) batchIO{
 		"default": (*packetSocket).newBatchIO,
 		"single":  func(p *packetSocket) batchIO { return newSingleIO(p) },

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // randomService is a service with several traffic features at once.

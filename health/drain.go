@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // DrainTarget identifies what a [Drain] takes out of service: all instances of a node or, if

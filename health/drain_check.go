@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // TypeDrain is the type of the drain check: the critical check that queries add to a drained

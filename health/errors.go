@@ -3,7 +3,7 @@ package health
 import (
 	"fmt"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // This file has the errors of an agent's service and check endpoints. Clients depend on their exact

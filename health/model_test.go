@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // naive is a simple model of the table. Its keys are the node in lower case and the

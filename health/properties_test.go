@@ -9,9 +9,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // These are the rules by which a service's traffic is divided, in addition to those of
@@ -178,7 +178,7 @@ func agree(a, b map[string]Share) bool {
 // TestPropertiesOfDistributions tries the rules on seeded random services. It reports each broken
 // rule with the smallest service that breaks it.
 func TestPropertiesOfDistributions(t *testing.T) {
-	broken, base := map[string]*mixedService{}, uint64(parallel.Seed(t))
+	broken, base := map[string]*mixedService{}, uint64(testenv.Seed(t))
 	for seed := range *services {
 		r := rand.New(rand.NewPCG(seed, base))
 		s := newMixedService(r)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Normalize fills in the defaults of a registration and validates it. Clients depend on the error

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // SummaryQuery is the query for a health summary of all services and nodes. The result is a

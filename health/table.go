@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // markChecks is the name of the [Mark] that holds the index of the last change to any check.

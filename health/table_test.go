@@ -10,7 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // encode appends a row in a form that differs for different rows.

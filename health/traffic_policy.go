@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // markTraffic is the name of the [Mark] that holds the index of the last change to any traffic

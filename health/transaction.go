@@ -2,8 +2,8 @@ package health
 
 import (
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Transaction is the command that executes operations on keys, nodes, instances and checks in

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // MinTimedDelay is the shortest lock delay that the leader ends with a timer and an [EndDelays]

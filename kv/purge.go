@@ -3,7 +3,7 @@ package kv
 import (
 	"iter"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Purge erases the values of a key, or of all keys with a prefix, from the old versions of the

@@ -1,6 +1,6 @@
 package kv
 
-import "github.com/muster-sd/muster/kv/mvcc"
+import "github.com/muster-sd/muster/internal/mvcc"
 
 // Get is the query for one entry. The result is an *[Entry], which is nil if the key does not
 // exist.

@@ -3,7 +3,7 @@ package kv
 import (
 	"strings"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Table is one immutable version of the KV store. [Table.Txn] creates the next version.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Txn builds the next version of a [Table]. To roll a transaction back, discard it.

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // Faults installs hooks with which a test can delay or fail an agent's disk operations; see
@@ -83,7 +83,7 @@ type Cluster struct {
 // when the test ends.
 func StartCluster(t testing.TB, servers, clients int, options ...Option) *Cluster {
 	t.Helper()
-	seed := parallel.Seed(t)
+	seed := testenv.Seed(t)
 	t.Logf("the seed of the network is %d", seed)
 	return startCluster(t, netFor(t, seed), servers, clients, options)
 }

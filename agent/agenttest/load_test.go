@@ -5,13 +5,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // TestLoadOnCluster runs a load while the leader is partitioned and then reconnected. The recorded
 // history must pass the check, and must fail it once the test has falsified a value.
 func TestLoadOnCluster(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	Virtual(t, testLoadOnCluster)
 }
 

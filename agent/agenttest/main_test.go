@@ -3,10 +3,10 @@ package agenttest
 import (
 	"testing"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 func TestMain(m *testing.M) {
-	parallel.Isolate()
+	testenv.Isolate()
 	m.Run()
 }

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
 )
 
 // tlsHandshake is the first byte of a TLS connection.

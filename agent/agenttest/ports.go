@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/ports"
+	"github.com/muster-sd/muster/internal/testenv/ports"
 )
 
 // Ports returns distinct ports that are free on 127.0.0.1 for both TCP and UDP. Neither the kernel nor

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/internal/bubble"
-	"github.com/muster-sd/muster/agent/internal/memnet"
-	"github.com/muster-sd/muster/agent/listen"
+	"github.com/muster-sd/muster/agent/transport/listen"
+	"github.com/muster-sd/muster/internal/testenv/bubble"
 )
 
 // latency is the one-way delay of a healthy link in virtual time. Without a delay, a test that

@@ -7,7 +7,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 func TestVirtualAgentIsOnlyInMemory(t *testing.T) {
@@ -31,7 +31,7 @@ func testVirtualAgentIsOnlyInMemory(t *testing.T) {
 
 // Faults apply in real time too, where the agents also have real sockets.
 func TestNetCutsAndHeals(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	test := func(t *testing.T) {
 		c := agenttest.StartCluster(t, 1, 1, agenttest.Reconnect(time.Second), agenttest.HCL(`performance { rpc_hold_timeout = "1s" }`))

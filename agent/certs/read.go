@@ -9,7 +9,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/charset"
+	"github.com/muster-sd/muster/internal/text/charset"
 )
 
 // blocks holds the text of a PEM file (RFC 7468), its certificates, and the number of its private

@@ -3,7 +3,7 @@ package config
 import (
 	"net/netip"
 
-	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // AutoEncrypt configures the certificates that servers issue to client agents. The field

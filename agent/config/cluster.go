@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/incident"
-	"github.com/muster-sd/muster/agent/internal/discover"
+	"github.com/muster-sd/muster/internal/autojoin"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // keySizes lists the valid lengths of a gossip key in bytes, which are the AES key sizes (FIPS
@@ -53,9 +53,9 @@ func (r *resolver) joinAddresses(path string) []string {
 	for i, text := range r.list(path) {
 		pos := r.in[path].element(i)
 		text = strings.TrimSpace(text)
-		if discover.IsEntry(text) {
-			if err := discover.Check(text); err != nil {
-				r.warnAs(incident.ConfigBroken, pos, path+": cannot join %q: %v", shorten(discover.Label(text)), err)
+		if autojoin.IsEntry(text) {
+			if err := autojoin.Check(text); err != nil {
+				r.warnAs(incident.ConfigBroken, pos, path+": cannot join %q: %v", shorten(autojoin.Label(text)), err)
 			}
 			out = append(out, text)
 			continue

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/discover"
 	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/autojoin"
 )
 
 // Report describes the effect of a configuration reload. Applied lists the changed keys that the
@@ -169,7 +169,7 @@ func (s setting) show(key *Key) string {
 		return fmt.Sprintf("%q", shorten(v))
 	case []string:
 		if isJoinKey(key.Path) {
-			v = discover.Redact(v)
+			v = autojoin.Redact(v)
 		}
 		return shorten(fmt.Sprintf("%q", v))
 	}

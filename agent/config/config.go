@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/certs"
-	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // Config is a resolved configuration: defaults are filled in, address templates are expanded, and

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/incident"
-	"github.com/muster-sd/muster/agent/internal/discover"
-	"github.com/muster-sd/muster/catalog/syntax"
+	"github.com/muster-sd/muster/internal/autojoin"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/text/syntax"
 )
 
 // decoder converts a syntax tree into settings. It never coerces a value to another type.
@@ -261,7 +261,7 @@ func (d *decoder) requireKind(n *node, path string, k syntax.Kind) bool {
 	if k == syntax.Object && n.kind == syntax.List && (path == "service" || path == "check") {
 		what += fmt.Sprintf("; to define several, use %ss", path)
 	}
-	if secret := isJoinKey(path) && discover.IsEntry(n.text); (n.kind == syntax.String && !secret) || n.kind == syntax.Number {
+	if secret := isJoinKey(path) && autojoin.IsEntry(n.text); (n.kind == syntax.String && !secret) || n.kind == syntax.Number {
 		what += fmt.Sprintf(" (%s)", strconv.Quote(shorten(n.text)))
 	}
 	d.errs.add(n.pos, "%s must be %v, not %s", path, k, what)

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // faults parses and decodes text, and returns its errors, one per line.
@@ -116,8 +116,8 @@ func TestDecodeAccepts(t *testing.T) {
 }
 
 func TestManyErrors(t *testing.T) {
-	parallel.Long(t)
-	parallel.SingleThreaded(t)
+	testenv.Long(t)
+	testenv.SingleThreaded(t)
 	var text strings.Builder
 	for i := range 100_000 {
 		fmt.Fprintf(&text, "wrong%d = 1\n", i)

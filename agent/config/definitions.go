@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // definitions converts the service and check blocks into registrations and check definitions. A

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/local"
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 func TestDefinitions(t *testing.T) {
@@ -142,7 +142,7 @@ func TestDefinitionFaults(t *testing.T) {
 
 // Loading fails if the files define more services or checks than one agent may have.
 func TestTooManyDefinitions(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	if MaxServices != local.MaxServices || MaxChecks != local.MaxChecks {
 		t.Errorf("the agent may have %d services and %d checks, files %d and %d", local.MaxServices, local.MaxChecks, MaxServices, MaxChecks)
 	}

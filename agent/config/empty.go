@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/incident"
-	"github.com/muster-sd/muster/catalog/syntax"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/text/syntax"
 )
 
 // protects reports whether a key concerns ACLs, TLS, encryption or another restriction of access.

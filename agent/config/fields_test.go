@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
 	"github.com/muster-sd/muster/health/check"
 )
 

@@ -3,7 +3,7 @@ package config
 import (
 	"strings"
 
-	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // validateUnimplemented validates the values of keys that are not implemented yet, so that a file

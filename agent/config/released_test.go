@@ -3,7 +3,7 @@ package config
 import (
 	"testing"
 
-	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
 )
 
 // A released key must still be accepted, and must still have an effect if it had one.

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/files"
-	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/sys/atomicfile"
 )
 
 // resolver builds a [Config] from the merged settings. It collects all errors instead of stopping
@@ -319,7 +319,7 @@ const noFile, directoryFile, otherFile = "none", "directory", "other"
 // kindOf says what is at a path that the agent writes to, or returns "" if its file system hangs. The
 // answer serves only for an early and clear error, so a reload must not wait for it.
 func kindOf(path string) string {
-	return files.Inspect(path, func() string {
+	return atomicfile.Inspect(path, func() string {
 		switch info, err := os.Stat(path); {
 		case err != nil:
 			return noFile

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/discover"
+	"github.com/muster-sd/muster/internal/autojoin"
 )
 
 // hiddenValue replaces a value that is or may contain a secret.
@@ -20,8 +20,8 @@ const maxListedDefinitions = 100
 // that are not marked [Key.Secret], but whose strings can contain credentials.
 // TestEveryStringKeyIsReviewed fails for a new string key until it is classified.
 var redactions = map[string]func(string) string{
-	"retry_join":                         discover.Label,
-	"retry_join_wan":                     discover.Label,
+	"retry_join":                         autojoin.Label,
+	"retry_join_wan":                     autojoin.Label,
 	"check.http":                         urlOrigin,
 	"etcd.advertise_client_urls":         urlOrigin,
 	"watches.http_handler_config.path":   urlOrigin,

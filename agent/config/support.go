@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // applyDeprecatedKeys moves the settings of deprecated keys to the keys that replace them. If both

@@ -7,9 +7,10 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/sys/subprocess"
 )
 
 // This file finds checks and addresses that cannot work as written. Both Consul and the agent
@@ -47,7 +48,7 @@ func (r *resolver) target(s record, d *check.Definition) {
 func (r *resolver) localTarget(s record, d *check.Definition) {
 	switch d.Kind() {
 	case check.Script:
-		if fault := check.ProgramFault(d.ScriptArgs[0]); fault != "" {
+		if fault := subprocess.ProgramFault(d.ScriptArgs[0]); fault != "" {
 			r.alwaysFails(s, d, "check.args", "[0] = %q is not executable on this machine (%s)", shorten(d.ScriptArgs[0]), fault)
 		}
 	case check.Alias:

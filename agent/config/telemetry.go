@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // Telemetry holds the settings of the telemetry block.

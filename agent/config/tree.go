@@ -8,9 +8,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/muster-sd/muster/agent/charset"
-	"github.com/muster-sd/muster/agent/internal/discover"
-	"github.com/muster-sd/muster/catalog/syntax"
+	"github.com/muster-sd/muster/internal/autojoin"
+	"github.com/muster-sd/muster/internal/text/charset"
+	"github.com/muster-sd/muster/internal/text/syntax"
 )
 
 // Pos is a position in a configuration source. Lines and columns start at 1, and columns count
@@ -245,7 +245,7 @@ func buildTree(file, format string, text []byte) (*node, error) {
 func syntaxMessage(err *syntax.Error, text []byte) string {
 	number := 0
 	for line := range bytes.Lines(text) {
-		if number++; number == err.Pos.Line && discover.Mentions(string(line)) {
+		if number++; number == err.Pos.Line && autojoin.Mentions(string(line)) {
 			return `invalid syntax; check the commas, and write quotes inside a string as \" (the text is not shown because it may contain credentials)`
 		}
 	}

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/watch"
-	"github.com/muster-sd/muster/catalog/syntax"
-	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/sys/subprocess"
+	"github.com/muster-sd/muster/internal/text/syntax"
 )
 
 // watchKeys are the keys that every watch may have.
@@ -103,13 +103,13 @@ func (r *resolver) handler(s record, d *watch.Definition) {
 			r.warnAs(incident.ConfigBroken, s.at(config+".path"), "watch of type %s: http_handler_config.path = %q is not an HTTP URL, so the handler will fail", d.Type, shorten(target))
 		}
 	case old != "":
-		d.Args = check.Shell(old)
+		d.Args = subprocess.Shell(old)
 	case args == nil:
 		r.errs.add(s.pos, "watch of type %s: args must specify the handler to run", d.Type)
 	default:
 		d.Args = wordsOf(args)
 		if len(d.Args) > 0 {
-			if fault := check.ProgramFault(d.Args[0]); fault != "" {
+			if fault := subprocess.ProgramFault(d.Args[0]); fault != "" {
 				r.warnAs(incident.ConfigBroken, args.pos, "watch of type %s: cannot run %s: %s", d.Type, shorten(d.Args[0]), fault)
 			}
 		}

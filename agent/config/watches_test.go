@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/watch"
-	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/sys/subprocess"
 )
 
 func TestWatches(t *testing.T) {
@@ -24,7 +24,7 @@ func TestWatches(t *testing.T) {
 	}
 	want := []watch.Definition{
 		{Query: watch.Query{Type: "key", Key: "app/a", Token: "t", Datacenter: "dc1", Stale: true}, Args: []string{"true", "it's"}},
-		{Query: watch.Query{Type: "keyprefix", Prefix: "app/"}, Args: check.Shell("cat > /dev/null && true")},
+		{Query: watch.Query{Type: "keyprefix", Prefix: "app/"}, Args: subprocess.Shell("cat > /dev/null && true")},
 		{Query: watch.Query{Type: "service", Service: "web", Tags: []string{"v1"}, PassingOnly: true, Filter: "Node.Meta.a == b"}, Args: []string{"true"}},
 		{Query: watch.Query{Type: "service", Service: "web", Tags: []string{"v1", "blue"}}, HTTP: &watch.URL{URL: "http://127.0.0.1:1/x", Method: "POST", Timeout: 10 * time.Second}},
 		{Query: watch.Query{Type: "checks", State: "critical"}, HTTP: &watch.URL{

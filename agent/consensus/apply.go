@@ -11,7 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 	"github.com/muster-sd/muster/internal/attempt"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // ApplyOptions describes the client's write to which a command belongs. It is zero for a server's

@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // patience is the timeout of every wait in these tests. The awaited events normally take a few
@@ -257,7 +257,7 @@ func others(servers []*server, without *server) (rest []*server) {
 // when the first stops. The stopped server then rejoins on another port, and catches up from a
 // snapshot.
 func TestThreeServers(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := &cluster{t: t, id: [16]byte{1}, dir: t.TempDir(), addresses: make(map[string]string)}
 	all := c.form("a", "b", "d")

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // called returns when the leader last sent a commit notice to the follower id.
@@ -105,7 +105,7 @@ func TestOnlyNewsAreTold(t *testing.T) {
 
 // If a client writes sequentially, one commit notice covers several writes.
 func TestNewsAreTogether(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := gather(t, "", three...)

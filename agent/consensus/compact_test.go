@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // padded returns a command that adds the number add, followed by size bytes of padding.
@@ -46,7 +46,7 @@ func applyLarge(t *testing.T, n *Node, count int) {
 
 // Large entries are compacted long before their number triggers a snapshot.
 func TestLogIsBoundedInBytes(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	where(t, func(t *testing.T, dir string) {
 		synctest.Test(t, func(t *testing.T) {
@@ -71,7 +71,7 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 
 // Servers that start with a log that fills the disk, and no snapshot, accept writes again.
 func TestDiskFilledByLogRecovers(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	for _, ids := range [][]string{{"a"}, three} {
 		dir := t.TempDir()

@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // stored creates a Raft directory with 60 applied numbers, two snapshots and a compacted log. It
@@ -85,7 +85,7 @@ func remove(t testing.TB, path string) {
 }
 
 func TestDamageIsRefused(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	whole, snapshots := stored(t)
 	for _, c := range []struct {
@@ -258,7 +258,7 @@ func TestHalfBootstrap(t *testing.T) {
 }
 
 func TestLocked(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	dir, _ := stored(t)
 	n := open(t, alone(dir, new(counter)))
@@ -291,7 +291,7 @@ func TestUnwritable(t *testing.T) {
 // If any one page of a file is lost, Open either finds all the data or returns an error. It never
 // crashes, and never starts with less data.
 func TestEveryLostPage(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	dir, _ := stored(t)
 	for _, path := range []string{filepath.Join(dir, votesFile), lastSegment(t, dir)} {

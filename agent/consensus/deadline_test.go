@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/internal/memnet"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // Every read and write on a Raft connection has a deadline, except the wait for the next request.
@@ -144,7 +144,7 @@ func TestCallsToHungDisk(t *testing.T) {
 // A follower behind a slow link receives large values in requests that are small enough for their
 // deadlines, and receives each value only once.
 func TestSlowLink(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := trio(t)

@@ -16,11 +16,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/internal/bubble"
-	"github.com/muster-sd/muster/agent/internal/memnet"
-	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/sys/vfs/vfstest"
+	"github.com/muster-sd/muster/internal/testenv"
+	"github.com/muster-sd/muster/internal/testenv/bubble"
 )
 
 var slowHistoriesFlag = flag.Int("consensus.slow", 10, "number of histories of TestSlowDiskHistories")
@@ -277,7 +277,7 @@ func TestWriteWaitsForOneSync(t *testing.T) {
 func TestSlowDiskHistories(t *testing.T) {
 	first := *seedFlag
 	if first == 0 {
-		first = parallel.Seed(t)
+		first = testenv.Seed(t)
 	}
 	unstored := 0
 	for n := range uint64(*slowHistoriesFlag) {

@@ -15,9 +15,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
-	"github.com/muster-sd/muster/agent/internal/memnet"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // disk wraps a node's stores, and makes their writes fail or hang on demand.
@@ -132,7 +132,7 @@ func isFault(t *testing.T, what string, err, kind error, words ...string) {
 // A single server whose stores fail keeps running, reports the fault, and becomes leader again by
 // itself when the stores recover.
 func TestStoreFails(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	full := syscall.ENOSPC
 	for _, c := range []struct {

@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
-	"github.com/muster-sd/muster/agent/internal/vfs"
+	"github.com/muster-sd/muster/internal/sys/vfs"
 )
 
 const (

@@ -13,9 +13,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
-	"github.com/muster-sd/muster/agent/internal/memnet"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // smallDisk mounts a tmpfs of the given size until the test ends, and returns its path.
@@ -80,7 +80,7 @@ const huge = 12 * mebi
 // On a disk that is really full, no acknowledged write is lost, whichever operation is in progress.
 // The server resumes by itself when space is freed.
 func TestFullDisk(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name string

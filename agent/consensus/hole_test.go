@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // restoredData creates a Raft directory by applying three numbers, restoring a snapshot with 42
@@ -100,7 +100,7 @@ func withHole(t *testing.T, dir string, snapshot uint64) string {
 // The log that a restore leaves behind can be inspected, started and recovered. That holds
 // whichever entries up to the snapshot are missing, and however few entries follow it.
 func TestHoleOfARestore(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	whole, about := restoredData(t)
 	snapshot := about.SnapshotIndex

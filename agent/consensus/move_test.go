@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // outdated returns a copy of a stopped server's data in disk format 1, which keeps the log in
@@ -62,7 +62,7 @@ func alter(t testing.TB, dir, bucket string, change func(*bbolt.Bucket) error) {
 // The first start moves a log of disk format 1 out of raft.db. A crash or a disk failure at any
 // step loses nothing, and the next start completes the migration.
 func TestLogOfAnOlderVersionMoves(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	current, _ := stored(t)
 	want, err := Inspect(current)
@@ -195,7 +195,7 @@ func TestDamagedLogOfAnOlderVersion(t *testing.T) {
 // If any one page of a format 1 raft.db is lost, Open either finds all the data or returns an
 // error. It never crashes, and never starts with less data.
 func TestEveryLostPageOfAnOlderVersion(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	current, _ := stored(t)
 	whole := outdated(t, current)

@@ -18,7 +18,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
 )
 
 // counter is a state machine that adds up numbers and remembers how many it

@@ -8,10 +8,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/muster-sd/muster/agent/charset"
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
-	"github.com/muster-sd/muster/agent/internal/vfs"
-	"github.com/muster-sd/muster/agent/jsonfault"
+	"github.com/muster-sd/muster/internal/sys/vfs"
+	"github.com/muster-sd/muster/internal/text/charset"
+	"github.com/muster-sd/muster/internal/text/jsonfault"
 )
 
 const (

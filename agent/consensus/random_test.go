@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/internal/memnet"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 var (
@@ -52,11 +52,11 @@ func (l *ledger) has(number uint64) bool {
 // never lead at once, every acknowledged write eventually reaches all servers, and a read index
 // covers all writes that were acknowledged before it was requested.
 func TestRandomFaults(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	seed := *seedFlag
 	if seed == 0 {
-		seed = parallel.Seed(t)
+		seed = testenv.Seed(t)
 	}
 	for round := range *roundsFlag {
 		seed := seed + uint64(round)

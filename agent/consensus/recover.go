@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
-	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/internal/sys/atomicfile"
 )
 
 // Inspection summarizes the Raft data of a stopped server.
@@ -149,7 +149,7 @@ func (s *stores) applyPeersFile(cfg Config, config *raft.Config) error {
 	if err := os.Remove(path); err != nil {
 		return fmt.Errorf("cannot remove the peers file after it was applied: %w", err)
 	}
-	return files.SyncFolder(cfg.Dir)
+	return atomicfile.SyncFolder(cfg.Dir)
 }
 
 func isAmong(peers []Peer, id string) bool {

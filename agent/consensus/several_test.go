@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/internal/memnet"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // member is one of several nodes of a test.
@@ -399,7 +399,7 @@ func TestWipedServer(t *testing.T) {
 // A server that has just restarted grants no vote, because its previous process may have
 // acknowledged a leader's request a moment earlier.
 func TestRestartKeepsTheLease(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
-	"github.com/muster-sd/muster/agent/internal/vfs"
+	"github.com/muster-sd/muster/internal/sys/vfs"
 )
 
 // stores wraps a node's storage with fault detection and the entry cache.

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // transport wraps Raft's network transport and adds the rules below, which Raft lacks. This file

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
 )
 
 // Verify counts only responses to heartbeats that were sent after it began. In this test, the

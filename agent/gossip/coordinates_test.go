@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
 )
 
 // Probes alone give members network coordinates that reflect the latency between them.

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/kv/cache"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/limit/cache"
 )
 
 // pinger pings members, and gives each member the time that its distance requires.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // heap returns the bytes in use after a garbage collection. It measures the whole process, so a
@@ -48,7 +48,7 @@ func cutWithin(t testing.TB, conn net.Conn, limit time.Duration) {
 }
 
 func TestGarbageOnThePort(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	retryAfterStall(t, func(t testing.TB) {
 		nodes := cluster(t, 3, 1, paced(1)) // the invalid packets delay pings for a while
 		target := nodes[0].Addr()
@@ -106,7 +106,7 @@ func header(nodes, state uint64) []byte {
 }
 
 func TestOversizeStreamsAreCut(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	n := open(t, 0, func(cfg *Config) { cfg.Timing.StreamTimeout = 2 * time.Minute })
 	before := heap()
 	for _, b := range [][]byte{
@@ -153,7 +153,7 @@ func TestOversizeStreamsAreCut(t *testing.T) {
 }
 
 func TestSlowStreamsDoNotKeepOthersOut(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	n := open(t, 0)
 	var conns []net.Conn

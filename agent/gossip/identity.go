@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-sd/muster/agent/incident"
-	"github.com/muster-sd/muster/agent/version"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/version"
 )
 
 // ClusterTag is the gossip tag that holds a member's cluster ID, once the member knows it. The pool

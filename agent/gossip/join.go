@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // joiner exchanges state with the members at given addresses, and tracks whether they admit this

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/memnet"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // quick returns the timing for tests, whose intervals are a fraction of the defaults.
@@ -353,7 +353,7 @@ func TestForceLeave(t *testing.T) {
 }
 
 func TestRestartAtAnotherAddress(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	nodes := cluster(t, 3, 3)
 	nodes[2].kill()

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // pingsPerProbe is the number of pings that a member gets after its connection broke, before it is

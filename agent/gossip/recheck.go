@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // recheck exchanges state with recently failed members that respond to a ping, until ctx ends.

@@ -11,8 +11,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/agent/platformtest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // tryJoin attempts a join that must fail, and returns the error's text.
@@ -123,7 +122,7 @@ func TestRefusals(t *testing.T) {
 }
 
 func TestAllowedNetworks(t *testing.T) {
-	platformtest.RequireLoopback(t, "127.0.0.9")
+	testenv.RequireLoopback(t, "127.0.0.9")
 	t.Parallel()
 	only := func(cfg *Config) { cfg.Allowed = []netip.Prefix{netip.MustParsePrefix("127.0.0.9/32")} }
 	inside := open(t, 0, only, func(cfg *Config) { cfg.Bind = netip.MustParseAddrPort("127.0.0.9:0") })
@@ -217,7 +216,7 @@ func TestNameOfThoseWhoLeftIsFreeAtOnce(t *testing.T) {
 
 // Two members that are restarted with each other's addresses both come back.
 func TestExchangedAddresses(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	nodes := cluster(t, 4, 3)
 	a, b := nodes[2].Addr(), nodes[3].Addr()

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // maxRefusedMerges is the number of errors that refusedMerges keeps. It is enough for this member's

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 func TestJoinErrorsKeepTheirKindThroughMemberlist(t *testing.T) {

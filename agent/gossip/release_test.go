@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/incident"
-	"github.com/muster-sd/muster/agent/version"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/version"
 )
 
 func TestOnlyThePreviousReleaseMayJoin(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // replacements detects members that have restarted as members of another cluster. memberlist cannot

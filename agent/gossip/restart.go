@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // rejoin runs after a start, and searches for the members of the snapshot file until this agent

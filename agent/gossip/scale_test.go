@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/memnet"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // paced returns an option that divides the default gossip and probe intervals by factor.
@@ -143,7 +143,7 @@ func TestUnreachableForServersIsNotDeath(t *testing.T) {
 }
 
 func TestManyJoinAtOnce(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("100 pools")
 	}

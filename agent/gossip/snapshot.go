@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/internal/sys/atomicfile"
 )
 
 // snapshotMagic is the prefix of a member snapshot file. The rest of the first line is the checksum
@@ -168,7 +168,7 @@ func writeSnapshot(path string, s *snapshotFile) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return files.Replace(path, ".*.tmp", b, 0o600)
+	return atomicfile.Replace(path, ".*.tmp", b, 0o600)
 }
 
 // snapshot saves and restores the member list, so that a restarted agent can find its pool again.

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // starvation detects that this process gets too little CPU time, or was paused. A probe that times

@@ -3,7 +3,7 @@ package gossip
 import (
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // eventStopping is the kind of the notice that [Pool.AnnounceStop] sends.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/version"
+	"github.com/muster-sd/muster/internal/version"
 )
 
 // deaf is an observer that does nothing.

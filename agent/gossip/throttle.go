@@ -1,7 +1,7 @@
 package gossip
 
 import (
-	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // throttle slows down gossip on a busy host, by sleeping after each packet of a gossip round.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/bubble"
-	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
+	"github.com/muster-sd/muster/internal/testenv/bubble"
 )
 
 // memoryTest is a test for which [open] puts members on an in-memory network.

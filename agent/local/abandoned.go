@@ -4,10 +4,10 @@ import (
 	"context"
 	"net/netip"
 
-	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/health/registration"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // RemoveAbandoned removes the stopped instances whose address and port the instance next has just

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // announcer tells the cluster whether this agent's catalog entries are up to date, by calling

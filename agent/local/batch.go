@@ -3,7 +3,7 @@ package local
 import (
 	"sync"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // request is one API call that changes the registrations, such as the registration of a service.

@@ -14,12 +14,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/sys/vfs/vfstest"
 )
 
 // together queues all changes, in order, before it lets any of them run, so that they can share a

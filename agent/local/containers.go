@@ -7,11 +7,11 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/health/registration"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Container is an instance that is defined by the labels of a container. The registry treats it

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // The update of an instance must include its failing checks. If the catalog has lost the instance,

@@ -4,9 +4,9 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/fieldtest"
-	"github.com/muster-sd/muster/agent/internal/registration"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/registration"
 )
 
 func TestServiceRecordIsComplete(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // syncRecord tracks whether this agent still has to call [Catalog.RecordSync]. The servers

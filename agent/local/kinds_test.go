@@ -18,9 +18,9 @@ import (
 	healthserver "google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // world holds a target for each kind of check. All targets have the same health status at any time.
@@ -107,7 +107,7 @@ func (w *world) gate(t *testing.T, handler http.Handler) (address string, follow
 // TestEachKind takes a check of each kind through all statuses. The catalog must reflect each
 // change within the check's interval plus one second.
 func TestEachKind(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	const interval = time.Second
 	w := newWorld(t)
 	t.Setenv("DOCKER_HOST", w.docker)

@@ -3,10 +3,10 @@ package local
 import (
 	"context"
 
-	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/health/registration"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // The name and default notes of the node's maintenance check.

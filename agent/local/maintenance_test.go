@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 func TestMaintenance(t *testing.T) {

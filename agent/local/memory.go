@@ -3,10 +3,10 @@ package local
 import (
 	"fmt"
 
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // charge is the estimated memory use of one instance or check. It is added to the totals of the ACL

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // lose deletes everything in the catalog, as if a new cluster had replaced it.

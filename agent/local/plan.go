@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/health/registration"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // plan is a change to the registrations: the entries to add, replace and remove. The registry

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // writer writes unsynced entries to the catalog. Only the syncer calls it.

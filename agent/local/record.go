@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/registration"
 )
 
 // Sources of a persisted definition.

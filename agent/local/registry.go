@@ -11,13 +11,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/incident"
-	"github.com/muster-sd/muster/agent/internal/vfs"
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/sys/vfs"
 )
 
 // Catalog is the set of cluster operations that anti-entropy requires.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/registration"
 )
 
 // A check without an explicit ID gets a default ID from its position in the instance's list of

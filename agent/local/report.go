@@ -3,9 +3,9 @@ package local
 import (
 	"log/slog"
 
-	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/incident"
 )
 
 // Suggested alternatives to writing directly to the catalog under a node that has an agent.

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/sys/vfs/vfstest"
 )
 
 // stallingHost is a running registry whose disk a test can stall, with the instance web-1 and its

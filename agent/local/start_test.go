@@ -13,7 +13,7 @@ import (
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // probeTime is how long a TCP check takes to pass in a registry that [configured] has created.

@@ -5,10 +5,10 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/health/registration"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // UpdateTTL sets the status and output of a TTL check and resets its TTL. It waits briefly until

@@ -18,8 +18,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-sd/muster/agent/incident"
-	"github.com/muster-sd/muster/agent/internal/vfs"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/sys/vfs"
 )
 
 // Directories of persisted definitions, relative to the data directory.

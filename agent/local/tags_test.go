@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 func TestLaterChangeOfTagsWins(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // maxThrottledServices is the number of services with the same token that may hit a rate limit

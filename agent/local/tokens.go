@@ -2,7 +2,7 @@ package local
 
 import (
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Tokens provides the agent's ACL tokens. They may change at any time.

@@ -11,17 +11,17 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/rights"
-	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/auth/enforce"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/state/statetest"
+	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
 )
 
@@ -31,7 +31,7 @@ const someID = "11111111-2222-4333-8444-555555555555"
 // token "root".
 func newSecuredLeader(t *testing.T) *Store {
 	s := newLeader(t)
-	s.Rights = rights.New(rights.Config{Now: time.Now})
+	s.Rights = enforce.New(enforce.Config{Now: time.Now})
 	for _, cmd := range []any{
 		acl.NewInstall(0, nil),
 		&acl.Bootstrap{Token: acl.ManagementToken(someID, "root", "", 0)},

@@ -3,7 +3,7 @@ package replica
 import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // cachedAnswer is a query result in the server's cache. It is valid as long as its last-modified

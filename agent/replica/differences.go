@@ -3,9 +3,9 @@ package replica
 import (
 	"crypto/sha256"
 
-	"github.com/muster-sd/muster/agent/internal/subscription"
-	"github.com/muster-sd/muster/agent/rpc"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/agent/replica/subscription"
+	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // pollKey identifies the successive results of one query. token is set only for results that are

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // textNotReady is the error text by which clients recognize a server that is not ready. A reason

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/transport/rpc"
 )
 
 // Once a write may be in a Raft log, neither the server nor the agent that forwarded the write may

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // failOver replaces the empty result of a prepared query with one from another datacenter. It runs

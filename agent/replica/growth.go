@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/coalesce"
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/coalesce"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/rpc"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // lagMonitor tracks how far this server's state lags behind the committed log.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/internal/attempt"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // WaitLeader waits until this server is the leader, or knows which other server is.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health/migration"
 )
 
 // stepMigration appends a step of a migration from Consul to the log. Before the first step, it

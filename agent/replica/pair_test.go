@@ -5,8 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/internal/memnet"
 	"github.com/muster-sd/muster/agent/state"
 )
 

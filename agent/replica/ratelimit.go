@@ -6,12 +6,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/fair"
-	"github.com/muster-sd/muster/agent/incident"
-	"github.com/muster-sd/muster/agent/internal/callers"
+	"github.com/muster-sd/muster/agent/replica/callers"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/limit/fair"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // limits holds a server's rate limits for the reads and writes of clients and other agents.

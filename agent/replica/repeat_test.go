@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/attempt"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // newSlowLeader returns a single server that takes 200 ms to append to its log.

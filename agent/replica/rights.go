@@ -5,7 +5,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Rights is the simple form of an [Enforcer] that a test can pass to package agenttest. Other

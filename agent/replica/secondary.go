@@ -5,7 +5,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Secondary intercepts the ACL requests that a secondary datacenter cannot serve from its own

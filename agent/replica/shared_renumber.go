@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
-	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/registration"
 	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/internal/attempt"
 )

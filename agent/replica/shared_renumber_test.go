@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/internal/attempt"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // noTimers makes the store log every command of a shared node.

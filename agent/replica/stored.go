@@ -8,14 +8,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // errLeaderFound aborts the building of the stored view, which is no longer needed once there is a

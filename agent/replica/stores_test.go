@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
-	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

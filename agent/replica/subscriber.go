@@ -6,12 +6,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/subscription"
-	"github.com/muster-sd/muster/agent/memory"
-	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/replica/subscription"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // subscriber serves the subscription of one client agent, which is a single RPC that watches many

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/muster-sd/muster/agent/internal/subscription"
-	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/agent/replica/subscription"
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/kv/cache"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/limit/cache"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // subscriptions holds the state that the subscriptions of all client agents share.

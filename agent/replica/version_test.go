@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // A starting server rejects a write because of an unfinished upgrade only after it has caught up

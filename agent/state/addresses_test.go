@@ -7,7 +7,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Earlier releases wrote addresses with white space to the log. Applying such an entry must not

@@ -3,7 +3,7 @@ package state
 import (
 	"fmt"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Answer is the response to a query.

@@ -5,7 +5,7 @@ import (
 	"runtime/debug"
 
 	"github.com/muster-sd/muster/agent/state/internal/canonical"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // loadGuard stops a snapshot file from exhausting memory. A small compressed file can

@@ -11,8 +11,8 @@ import (
 
 	"github.com/muster-sd/muster/agent/state/internal/canonical"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 func snapshotFileOf(t *testing.T, m *Machine) *bytes.Buffer {

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/testenv"
 	"github.com/muster-sd/muster/kv"
 )
 
@@ -70,8 +70,8 @@ func TestArchiveRoundTrip(t *testing.T) {
 }
 
 func TestDamagedArchiveIsNeverRead(t *testing.T) {
-	parallel.Long(t)
-	parallel.SingleThreaded(t)
+	testenv.Long(t)
+	testenv.SingleThreaded(t)
 	v := goldenView(t)
 	whole := archived(t, v)
 	want, _, err := VerifyArchive(bytes.NewReader(whole), nil)

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // The certificate authority (CA) for auto_encrypt is stored in two [Fact] rows, so that the query

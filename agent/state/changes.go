@@ -11,8 +11,8 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // changes executes a [health.Changes] query, which feeds a change stream. For each target, it jumps

@@ -9,7 +9,7 @@ import (
 	"io"
 	"sort"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // This file lets servers detect that their states have diverged, by comparing state hashes, and

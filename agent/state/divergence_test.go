@@ -12,10 +12,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/testenv"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // watched is a machine that records the mismatches that it reports through OnMismatch.
@@ -122,7 +122,7 @@ func TestACheckChangesNothing(t *testing.T) {
 }
 
 func TestHashesAreRememberedBeyondTheHistory(t *testing.T) {
-	parallel.SingleThreaded(t)
+	testenv.SingleThreaded(t)
 	leader, other := newWatched(), newWatched()
 	var checks []*CheckHash
 	const limit = MaxHistoryChanges + 4000 // lower than the real limit, to keep the test fast
@@ -244,7 +244,7 @@ func mixedLog(tb testing.TB, seed uint64, n int) []*raft.Log {
 // number of entries behind, and then apply the rest of the log. It also restarts the server from a
 // snapshot that was taken after the adoption.
 func TestAdoptAtAnyPlaceOfTheLog(t *testing.T) {
-	parallel.SingleThreaded(t)
+	testenv.SingleThreaded(t)
 	for seed := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		logs := mixedLog(t, seed, 120)

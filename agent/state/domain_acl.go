@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 var aclTable = table[*acl.Table, *acl.Txn]{
@@ -215,7 +215,7 @@ var aclDomain = domain{
 		},
 		query[acl.ResolveQuery, *acl.Resolved]{
 			kind: 102, response: 102,
-			// The response lacks the token's permissions here. Package rights adds them.
+			// The response lacks the token's permissions here. Package enforce adds them.
 			read: func(v *View, _ *acl.ResolveQuery, w *mvcc.Watch) reply[*acl.Resolved] {
 				return single(&acl.Resolved{Cluster: v.aclCluster(), Predecessor: v.Predecessor()}, v.ACL.Index(w))
 			},

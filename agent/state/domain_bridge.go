@@ -2,7 +2,7 @@ package state
 
 import (
 	"github.com/muster-sd/muster/catalog/bridge"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 var bridgeTable = table[bridge.Table, *bridge.Txn]{

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/imports"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 var etcdTable = table[*etcd.Table, *etcd.Txn]{

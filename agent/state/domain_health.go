@@ -5,7 +5,7 @@ import (
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/overview"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 var healthTable = table[health.Table, *health.Txn]{
@@ -171,5 +171,5 @@ var healthDomain = domain{
 	},
 }
 
-// unfiltered accepts every name. ACL filtering is the responsibility of agent/rights.
+// unfiltered accepts every name. ACL filtering is the responsibility of agent/auth/enforce.
 func unfiltered(string) bool { return true }

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 var kvTable = table[kv.Table, *kv.Txn]{

@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/migration"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 var migrationTable = table[*migration.Table, *migration.Txn]{

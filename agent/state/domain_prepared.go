@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 var preparedTable = table[prepared.Table, *prepared.Txn]{

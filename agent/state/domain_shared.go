@@ -2,7 +2,7 @@ package state
 
 import (
 	"github.com/muster-sd/muster/health/shared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 func sharedRegisterVersion(c *shared.Register) int {

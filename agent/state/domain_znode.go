@@ -3,8 +3,8 @@ package state
 import (
 	"crypto/subtle"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/imports"
-	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

@@ -2,7 +2,7 @@ package state
 
 import (
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // setDrain applies a [health.SetDrain] command. It computes the effect from tx.base, which is up to

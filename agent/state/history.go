@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/health/overview"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Record is one entry of the [History]: the view after a command, and the rows that the command

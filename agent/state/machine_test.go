@@ -11,12 +11,12 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/testenv"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // randomCommand returns a random command. It uses only a few names, so that commands often affect
@@ -349,8 +349,8 @@ func TestRestoreWakesAllWhoWait(t *testing.T) {
 }
 
 func TestHistoryIsBoundedByBytes(t *testing.T) {
-	parallel.Long(t)
-	parallel.SingleThreaded(t)
+	testenv.Long(t)
+	testenv.SingleThreaded(t)
 	n := 200_000 // several times the capacity of the history
 	m := NewMachine()
 	value := make([]byte, 1024)

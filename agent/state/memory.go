@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // store is a group of tables whose memory is reported together.

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/migration"
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/migration"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/health/shared"
+	"github.com/muster-sd/muster/internal/testenv"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/session"
@@ -122,7 +122,7 @@ var generatedRows = map[string]func(rowShape) any{
 const fewRows = "Fact HealthMark ACLMark ACLSource SessionMark PreparedQueryMark ZooKeeperCounter EtcdMeta Migration LogBasis RestorePart Protocol SharedNode SharedReceipt"
 
 func TestEstimateAgreesWithTheHeap(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("the race detector, which runs the short tests, enlarges small allocations")
 	}

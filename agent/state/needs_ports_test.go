@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/migration"
 	"github.com/muster-sd/muster/health/shared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 var somePorts = catalog.Ports{{Name: "http", Port: 80, Default: true}, {Name: "grpc", Port: 90}}

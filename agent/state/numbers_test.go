@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 func TestNextShortNumber(t *testing.T) {

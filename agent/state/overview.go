@@ -5,7 +5,7 @@ import (
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/overview"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Overview executes an [overview.Query] over the nodes and services that seesNode and seesService

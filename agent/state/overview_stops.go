@@ -5,7 +5,7 @@ import (
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/overview"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // failureTimes maps each critical check of an instance to the time at which it became critical. It

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/testenv"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 func TestPurgedValuesAreNotReadAsEmpty(t *testing.T) {
@@ -48,7 +48,7 @@ func TestPurgedValuesAreNotReadAsEmpty(t *testing.T) {
 // The history's memory estimate must cover workloads that retain far more memory than their encoded
 // size.
 func TestHistoryChargesRetainedMemory(t *testing.T) {
-	parallel.SingleThreaded(t)
+	testenv.SingleThreaded(t)
 	for name, command := range map[string]func(i int) any{
 		"nested keys": func(i int) any { return &kv.Set{Key: strings.Repeat("a", 2*i+1)} },
 		"empty tags": func(i int) any {

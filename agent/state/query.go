@@ -3,7 +3,7 @@ package state
 import (
 	"fmt"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // query declares the query type *Q with the response type R. It needs kind, response

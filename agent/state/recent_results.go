@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/internal/attempt"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // recentResults holds the results of the latest log entries that carry a write tag ([attempt.Tag]).

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // A server that adopts another state must discard its results of recent writes. Its own results may

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/fieldtest"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // fieldsWithoutProtocol lists the unreleased fields that need no newer protocol, as in

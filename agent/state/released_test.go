@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/version"
+	"github.com/muster-sd/muster/internal/version"
 )
 
 // protocolKinds are the kinds of commands and rows that one protocol version introduced.

@@ -2,6 +2,7 @@ package state
 
 import (
 	"encoding/hex"
+
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"

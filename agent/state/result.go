@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Result is the result of a command.

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // newRow returns a zero row of a kind, or nil.

@@ -14,7 +14,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // A snapshot has the following format. The numbers are sizes in bytes, and all integers are

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // goldenView is the state that the golden snapshot holds: one row in each table
@@ -27,8 +27,8 @@ func goldenView(tb testing.TB) *View {
 }
 
 func TestDamagedSnapshotIsNeverRead(t *testing.T) {
-	parallel.Long(t)
-	parallel.SingleThreaded(t)
+	testenv.Long(t)
+	testenv.SingleThreaded(t)
 	var b bytes.Buffer
 	if err := WriteSnapshot(&b, goldenView(t)); err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestDamagedSnapshotIsNeverRead(t *testing.T) {
 }
 
 func TestSnapshotOfManyBlocks(t *testing.T) {
-	parallel.SingleThreaded(t)
+	testenv.SingleThreaded(t)
 	m := NewMachine()
 	for i, l := range randomLog(t, 1, 200) {
 		l.Index = uint64(i + 1)

@@ -11,9 +11,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/etcd"
-	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

@@ -3,7 +3,7 @@ package state
 import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // editTrafficPolicy replaces the traffic policy of a service with the result of next. If the old or

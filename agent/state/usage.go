@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Usage is the query for the numbers of nodes, services and instances. The result is a

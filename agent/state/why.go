@@ -9,7 +9,7 @@ import (
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Why is the query for the state of a service's instances, and for the recent changes that led to

@@ -3,7 +3,7 @@ package state
 import (
 	"testing"
 
-	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
 	"github.com/muster-sd/muster/catalog"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/state/internal/canonical"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // kindMaySkip is the bit that is set in the kind of a command if a server that does not know the

@@ -12,11 +12,11 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/testenv"
 	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // queryKinds returns the kinds of all declared queries.
@@ -279,7 +279,7 @@ func TestEntriesWithOneFieldChanged(t *testing.T) {
 }
 
 func TestNumbersOfEntriesAtTheirEdges(t *testing.T) {
-	parallel.SingleThreaded(t)
+	testenv.SingleThreaded(t)
 	for _, n := range []int{0, 1, 127, 128, 255, 256, 65535, 65536, math.MaxInt32, math.MaxInt64, -1, -32, -33, -129, math.MinInt64} {
 		mustAnswer(t, &health.ServiceQuery{}, []health.Entry{{
 			Node:    &catalog.Node{ModifyIndex: uint64(n)},

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/testenv"
 	"github.com/muster-sd/muster/kv"
 )
 
@@ -132,7 +132,7 @@ func (w *heapWatcher) Write(b []byte) (int, error) {
 // builds the encoding of a new or changed result type in memory, because a few callers with a large
 // result could then kill a server.
 func TestEveryResultIsStreamed(t *testing.T) {
-	parallel.SingleThreaded(t)
+	testenv.SingleThreaded(t)
 	const wanted = 2 << 20
 	sizeOf := func(value any) int {
 		var size byteCounter
@@ -171,7 +171,7 @@ func TestEveryResultIsStreamed(t *testing.T) {
 }
 
 func TestLargeResultOfATransactionIsAllocatedOnce(t *testing.T) {
-	parallel.SingleThreaded(t)
+	testenv.SingleThreaded(t)
 	r := Result{OK: true, Txn: &health.Outcome{Results: make([]health.TxnResult, 500)}}
 	for i := range r.Txn.Results {
 		r.Txn.Results[i].KV = &kv.Entry{Key: "k", Value: make([]byte, 10<<10)}

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // Get sends a GET request to an agent's HTTP API. path begins with /v1 and is already URL-escaped.

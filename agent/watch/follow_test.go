@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // agent is a fake agent that serves blocking queries for one value with an index. It can simulate a
@@ -193,7 +193,7 @@ func TestLowerIndexIsConfirmedWithoutBypassingHolds(t *testing.T) {
 // Under random changes, failures and index rollbacks, the last reported value is the current one,
 // and no value is reported twice in a row.
 func TestFollowAtRandom(t *testing.T) {
-	seed := parallel.Seed(t)
+	seed := testenv.Seed(t)
 	t.Logf("the seed is %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	synctest.Test(t, func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/incident/incidenttest"
+	"github.com/muster-sd/muster/internal/incident/incidenttest"
 )
 
 // patience is the timeout for a handler program to run. It is long enough for a busy machine.

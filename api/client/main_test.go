@@ -8,12 +8,12 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // TestMain starts the agent that the examples find through the environment.
 func TestMain(m *testing.M) {
-	parallel.Isolate()
+	testenv.Isolate()
 	p := new(process)
 	a := agenttest.Start(p)
 	os.Setenv("CONSUL_HTTP_ADDR", a.HTTP)

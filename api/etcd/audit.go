@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/muster-sd/muster/agent/audit"
+	"github.com/muster-sd/muster/internal/audit"
 	"github.com/muster-sd/muster/kv/etcd"
 )
 

@@ -3,8 +3,8 @@ package etcd
 import (
 	"context"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // queuedWrite is an operation that waits to be sent, possibly in one Raft log entry with the

@@ -9,8 +9,8 @@ import (
 
 	"google.golang.org/grpc/peer"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // batchFailingStore fails each batch, and counts the operations that it receives.

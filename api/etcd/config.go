@@ -10,11 +10,11 @@ import (
 	"net"
 	"time"
 
-	"github.com/muster-sd/muster/agent/audit"
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/audit"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Config configures [Serve]. Fields are required unless stated otherwise.

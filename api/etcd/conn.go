@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"github.com/muster-sd/muster/api/internal/bounded"
+	"github.com/muster-sd/muster/api/internal/grpcbudget"
 )
 
 // http2Start is how the HTTP/2 connection preface begins. No HTTP/1 request begins this way.
@@ -52,7 +52,7 @@ func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) 
 	if _, err := io.ReadFull(conn, c.unread); err != nil || !keep() {
 		return // the deferred cancel closes the connection
 	}
-	c.client = client{Client: bounded.NewClient(conn), address: conn.RemoteAddr().String()}
+	c.client = client{Client: grpcbudget.NewClient(conn), address: conn.RemoteAddr().String()}
 	if secure, ok := conn.(*tls.Conn); ok {
 		c.client.tls = new(secure.ConnectionState())
 	}
@@ -74,7 +74,7 @@ func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) 
 // how handlers get to it. Handlers also read the TLS state from here: TLS is terminated before gRPC
 // and net/http get the connection, so neither knows about it.
 type client struct {
-	*bounded.Client
+	*grpcbudget.Client
 	address string
 	tls     *tls.ConnectionState
 

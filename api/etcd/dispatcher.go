@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // dispatcher reads each change once on behalf of all Watch streams, and wakes the streams that

@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Each client that competes for a lock or an election creates the key NAME/LEASE, and the oldest

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/imports"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // probe is one of the checks behind /livez and /readyz. Its name is the name of the same check in

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-sd/muster/agent/memory"
-	"github.com/muster-sd/muster/api/internal/bounded"
+	"github.com/muster-sd/muster/api/internal/grpcbudget"
+	"github.com/muster-sd/muster/internal/limit/memory"
 )
 
 // messageReader is implemented by gRPC's transport stream. gRPC has no documented way to learn the size
@@ -47,7 +47,7 @@ func (s *server) withBudget(service grpc.ServiceDesc) *grpc.ServiceDesc {
 // fails, it returns a timeout. The request has already been executed, so the error must not suggest
 // that it had no effect.
 func (s *server) encodeResponse(ctx context.Context, m proto.Message) (any, error) {
-	response, err := bounded.Message(ctx, s.Budget, m)
+	response, err := grpcbudget.Message(ctx, s.Budget, m)
 	if err != nil {
 		return nil, s.clientError(ctx, context.DeadlineExceeded)
 	}

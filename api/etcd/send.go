@@ -9,10 +9,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-sd/muster/agent/memory"
-	"github.com/muster-sd/muster/api/internal/bounded"
+	"github.com/muster-sd/muster/api/internal/grpcbudget"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // rangeKey identifies the content of a range response. Concurrent responses with an equal rangeKey
@@ -42,7 +42,7 @@ func (s *server) encodedRange(ctx context.Context, request any) (any, error) {
 		return rangeResponse(s.header(result.Revision), result, op.Range), nil
 	}
 	head := &pb.RangeResponse{Header: s.header(result.Revision), More: result.More, Count: result.Count}
-	return bounded.Encode(ctx, s.Budget, head, bounded.Body{
+	return grpcbudget.Encode(ctx, s.Budget, head, grpcbudget.Body{
 		Bytes: size, Key: rangeKey{*op.Range, result.Revision, result.Versions[0]},
 		Parts: func(yield func(proto.Message) bool) {
 			for versions := range pieces(result.Versions, (*etcd.Version).Size) {
@@ -72,7 +72,7 @@ func pieces[T any](items []T, size func(T) int) iter.Seq[[]T] {
 
 // sendBounded waits for room in the memory budget, and then sends m on a gRPC stream.
 func (s *server) sendBounded(stream grpc.ServerStream, m proto.Message) error {
-	encoded, err := bounded.Message(stream.Context(), s.Budget, m)
+	encoded, err := grpcbudget.Message(stream.Context(), s.Budget, m)
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (ws *watchStream) sendFragment(w *watch, events []event, more bool) error {
 	if size <= memory.Small || ws.Budget == nil {
 		return ws.stream.Send(withEvents(response, events))
 	}
-	body := bounded.Body{
+	body := grpcbudget.Body{
 		Bytes: size, Key: eventsKey{w.selection, events[0], events[len(events)-1]},
 		Parts: func(yield func(proto.Message) bool) {
 			for part := range pieces(events, event.size) {
@@ -122,7 +122,7 @@ func (ws *watchStream) sendFragment(w *watch, events []event, more bool) error {
 		var err error
 		if call := gatewayCallOf(ws.ctx); call != nil {
 			err = call.sendBuilt(size, func() proto.Message { return withEvents(response, events) })
-		} else if encoded, failed := bounded.Encode(ws.ctx, ws.Budget, response, body); failed == nil {
+		} else if encoded, failed := grpcbudget.Encode(ws.ctx, ws.Budget, response, body); failed == nil {
 			err = ws.stream.SendMsg(encoded)
 		} else {
 			err = failed

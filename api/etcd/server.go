@@ -15,10 +15,10 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-sd/muster/agent/coalesce"
-	"github.com/muster-sd/muster/api/internal/bounded"
+	"github.com/muster-sd/muster/api/internal/grpcbudget"
+	"github.com/muster-sd/muster/internal/coalesce"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // server implements etcd's gRPC services.
@@ -76,7 +76,7 @@ func (s *server) newGRPC() *grpc.Server {
 	rpc := grpc.NewServer(
 		grpc.InTapHandle(s.admitCall),
 		grpc.UnaryInterceptor(s.interceptGRPC),
-		bounded.Codec(),
+		grpcbudget.Codec(),
 		grpc.StreamInterceptor(s.interceptStream),
 		grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return status.Error(codes.Unimplemented, "") }),
 		grpc.MaxRecvMsgSize(s.MaxRequestBytes+messageSlack),

@@ -11,10 +11,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // admitOpenCall admits a call that can stay open indefinitely: a stream, or a waiting Lock or Campaign call.

@@ -14,10 +14,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/peer"
 
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // noWatchID is the watch ID in responses that belong to no single watch: the rejection of a new

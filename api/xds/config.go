@@ -10,11 +10,11 @@ import (
 	"log/slog"
 	"net/netip"
 
-	"github.com/muster-sd/muster/agent/audit"
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/consumer"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/audit"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Config configures a [Server].

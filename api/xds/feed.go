@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/anypb"
 
-	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // feedKey identifies a feed. Subscriptions with equal keys get the same assignment, and so share a

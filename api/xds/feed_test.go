@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // scriptedStore answers each read with the next result.

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 
-	"github.com/muster-sd/muster/api/internal/bounded"
+	"github.com/muster-sd/muster/api/internal/grpcbudget"
 	"github.com/muster-sd/muster/health/check"
 )
 
@@ -53,7 +53,7 @@ func (s *Server) Serve(ctx context.Context, listeners []net.Listener) error {
 		grpc.ReadBufferSize(bufferBytes),
 		grpc.WriteBufferSize(bufferBytes),
 		grpc.WaitForHandlers(true),
-		bounded.Codec(),
+		grpcbudget.Codec(),
 	)
 	discovery.RegisterAggregatedDiscoveryServiceServer(rpc, service{s})
 	eds.RegisterEndpointDiscoveryServiceServer(rpc, service{s})
@@ -132,12 +132,12 @@ func (l closingListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return closingConn{conn, bounded.NewClient(conn), context.AfterFunc(l.ctx, func() { conn.Close() })}, nil
+	return closingConn{conn, grpcbudget.NewClient(conn), context.AfterFunc(l.ctx, func() { conn.Close() })}, nil
 }
 
 type closingConn struct {
 	net.Conn
-	client  *bounded.Client
+	client  *grpcbudget.Client
 	release func() bool
 }
 

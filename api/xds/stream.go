@@ -21,12 +21,12 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/muster-sd/muster/agent/audit"
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/memory"
-	"github.com/muster-sd/muster/api/internal/bounded"
+	"github.com/muster-sd/muster/api/internal/grpcbudget"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/audit"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // stream serves the xDS stream of one client. A single goroutine handles requests and sends
@@ -240,7 +240,7 @@ func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest, na
 // the stream.
 func (s *stream) deny(reason error, resources ...string) error {
 	r := audit.Record{Protocol: "xds", Source: s.address, Operation: "subscribe", Objects: resources, Result: audit.Denied}
-	r.User = audit.CertificateName(bounded.TLS(s.client.Context()))
+	r.User = audit.CertificateName(grpcbudget.TLS(s.client.Context()))
 	s.config.Audit.Identify(&r, cmp.Or(s.token, s.config.Settings().DefaultToken))
 	s.config.Audit.Add(r)
 	return status.Error(codes.Unauthenticated, reason.Error())
@@ -339,11 +339,11 @@ func (s *stream) send(typeURL string, resources []*anypb.Any) error {
 		response.Resources = resources
 		return s.client.Send(response)
 	}
-	body := bounded.Body{Bytes: size, Parts: func(yield func(proto.Message) bool) { yield(&discovery.DiscoveryResponse{Resources: resources}) }}
+	body := grpcbudget.Body{Bytes: size, Parts: func(yield func(proto.Message) bool) { yield(&discovery.DiscoveryResponse{Resources: resources}) }}
 	if len(resources) == 1 {
 		body.Key = resources[0]
 	}
-	encoded, err := bounded.Encode(s.client.Context(), s.config.Budget, response, body)
+	encoded, err := grpcbudget.Encode(s.client.Context(), s.config.Budget, response, body)
 	if err != nil {
 		return status.Error(codes.ResourceExhausted, err.Error()) // clients keep their endpoints and reconnect
 	}

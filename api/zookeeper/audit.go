@@ -3,8 +3,8 @@ package zookeeper
 import (
 	"fmt"
 
-	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/internal/audit"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-sd/muster/agent/fair"
-	"github.com/muster-sd/muster/agent/incident"
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/limit/fair"
+	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

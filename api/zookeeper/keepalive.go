@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/muster-sd/muster/agent/tcpreset"
+	"github.com/muster-sd/muster/internal/sys/tcpreset"
 )
 
 var (

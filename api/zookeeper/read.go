@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 	"github.com/muster-sd/muster/kv/znode/digestmd5"
 )

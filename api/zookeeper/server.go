@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/muster-sd/muster/agent/audit"
-	"github.com/muster-sd/muster/agent/coalesce"
-	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/internal/audit"
+	"github.com/muster-sd/muster/internal/coalesce"
+	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/internal/audit"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

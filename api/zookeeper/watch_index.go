@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/internal/limit/memory"
 )
 
 func TestWatchesOfOneAddressLeaveRoomForOthers(t *testing.T) {

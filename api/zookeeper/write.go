@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/muster-sd/muster/agent/coalesce"
-	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/internal/coalesce"
+	"github.com/muster-sd/muster/internal/incident"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 func TestNamesOfResourcesAndAccess(t *testing.T) {

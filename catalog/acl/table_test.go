@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // store applies commands to a table, each at the next index.

@@ -3,7 +3,7 @@ package acl
 import (
 	"strings"
 
-	"github.com/muster-sd/muster/catalog/syntax"
+	"github.com/muster-sd/muster/internal/text/syntax"
 )
 
 // ParseTemplated returns the templated policies of a text in HCL version 1 or JSON, as in

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/sys/subprocess"
 )
 
 // stuckCommand ignores its context, and passes once release is closed.
@@ -57,7 +58,7 @@ type slowToDie struct{}
 
 func (slowToDie) check(ctx context.Context) result {
 	<-ctx.Done()
-	time.Sleep(CommandWait)
+	time.Sleep(subprocess.CommandWait)
 	return result{status: health.Critical, output: "last words"}
 }
 

@@ -10,8 +10,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // dockerChecker runs a command in a container through the Docker API.

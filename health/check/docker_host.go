@@ -15,7 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/charset"
+	"github.com/muster-sd/muster/internal/text/charset"
 )
 
 // Defaults for the address of the Docker API.

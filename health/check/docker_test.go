@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // fakeDocker simulates the Docker API. Its behaviour depends on the name of the
@@ -108,7 +108,7 @@ func fakeDocker(t *testing.T) (host string) {
 }
 
 func TestDocker(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Setenv("DOCKER_HOST", fakeDocker(t))
 	for container, want := range map[string]struct {
 		status health.Status

@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // run performs one run of a check with a time limit.
@@ -254,7 +254,7 @@ func answer(text string) func(net.Conn) {
 }
 
 func TestHTTPBadPeers(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	hangs := map[string]bool{"says nothing": true, "a body that stops half-way": true, "a failure whose body stops": true}
 	for _, c := range []struct {
 		about  string

@@ -21,9 +21,9 @@ import (
 	healthserver "google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/muster-sd/muster/agent/exectest"
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/testenv"
+	"github.com/muster-sd/muster/internal/testenv/exectest"
 )
 
 // probe performs one run of a check as Start would.
@@ -74,7 +74,7 @@ var badPeers = []struct {
 
 // TestBadPeers runs all network checks against bad peers, with and without TLS.
 func TestBadPeers(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	const short = 200 * time.Millisecond
 	for _, peer := range badPeers {
@@ -312,7 +312,7 @@ func fakeSystemctl(t *testing.T, units map[string]string) (program string) {
 }
 
 func TestOSService(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	program := fakeSystemctl(t, map[string]string{
 		"good": "LoadState=loaded ActiveState=active SubState=running NRestarts=0", "--odd": "LoadState=loaded ActiveState=active SubState=exited",

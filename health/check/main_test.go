@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
-func TestMain(m *testing.M) { os.Exit(parallel.Run(m)) }
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }

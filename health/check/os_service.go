@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/sys/subprocess"
 )
 
 // systemdRunDir exists only if systemd is the init system (sd_booted(3)).
@@ -45,7 +46,7 @@ func (c *serviceChecker) check(ctx context.Context) result {
 		return errorResult(fmt.Errorf("Service %q %s", c.name, fault), c.limit)
 	}
 	output := &Tail{Limit: DefaultOutputMaxSize}
-	show := Command{Args: []string{c.program, "show", "--property=LoadState,ActiveState,SubState,NRestarts", "--", c.name}}
+	show := subprocess.Command{Args: []string{c.program, "show", "--property=LoadState,ActiveState,SubState,NRestarts", "--", c.name}}
 	code, err := show.Run(ctx, nil, output, output)
 	switch {
 	case ctx.Err() != nil:

@@ -8,8 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/exectest"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/sys/subprocess"
+	"github.com/muster-sd/muster/internal/testenv/exectest"
 )
 
 // writeProgram writes an executable file and returns its path.
@@ -53,12 +54,12 @@ func TestProgramThatDoesNotRun(t *testing.T) {
 	} {
 		status, output := probe(t, Definition{ScriptArgs: []string{c.program}}, nil, plenty)
 		expectRun(t, c.about, status, output, health.Critical, c.part)
-		if fault := ProgramFault(c.program); fault == "" && !strings.Contains(c.part, "empty") && !strings.Contains(c.part, "architecture") {
+		if fault := subprocess.ProgramFault(c.program); fault == "" && !strings.Contains(c.part, "empty") && !strings.Contains(c.part, "architecture") {
 			t.Errorf("%s: seen only when it runs", c.about)
 		}
 	}
 	for _, program := range []string{fine, "sh", "/bin/sh"} {
-		if fault := ProgramFault(program); fault != "" {
+		if fault := subprocess.ProgramFault(program); fault != "" {
 			t.Errorf("%s: %s", program, fault)
 		}
 	}

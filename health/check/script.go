@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/sys/subprocess"
 )
 
 // Exit codes with a defined meaning. All others are critical.
@@ -18,7 +19,7 @@ const (
 
 // scriptChecker runs a command on this machine, without a shell.
 type scriptChecker struct {
-	Command
+	subprocess.Command
 	timeout time.Duration // only for messages: the context ends the run
 	limit   int
 }
@@ -34,7 +35,7 @@ func (c *scriptChecker) check(ctx context.Context) result {
 	}
 	found := exitResult(code, output)
 	if code != exitPassing {
-		if fault := exitFault(c.Args, code); fault != "" {
+		if fault := subprocess.ExitFault(c.Args, code); fault != "" {
 			found.output = strings.TrimSuffix(found.output, "\n") + "\n" + fault
 		}
 	}

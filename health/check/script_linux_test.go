@@ -8,13 +8,13 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // TestNoZombies makes this process reap orphans, as the init process of a container
 // does, and kills scripts that have child processes.
 func TestNoZombies(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	const prctlSubreaper = 36 // PR_SET_CHILD_SUBREAPER of prctl(2)
 	if _, _, fault := syscall.RawSyscall(syscall.SYS_PRCTL, prctlSubreaper, 1, 0); fault != 0 {
 		t.Skipf("cannot collect orphans here: %v", fault)
@@ -26,8 +26,8 @@ func TestNoZombies(t *testing.T) {
 		c.Args = []string{"true"}
 		settle(t, about, func() string {
 			run(t, c, plenty)
-			if after := zombies(t); after > before || len(c.orphanGroups) > 0 {
-				return fmt.Sprintf("%d zombies, %d groups", after-before, len(c.orphanGroups))
+			if after := zombies(t); after > before || len(c.OrphanGroups) > 0 {
+				return fmt.Sprintf("%d zombies, %d groups", after-before, len(c.OrphanGroups))
 			}
 			return ""
 		})
@@ -47,7 +47,7 @@ func TestNoZombies(t *testing.T) {
 	collected("scripts that were killed", killed)
 	leaves := made("sleep 2 >/dev/null 2>&1 & exit 0")
 	run(t, leaves, plenty)
-	if len(leaves.orphanGroups) == 0 {
+	if len(leaves.OrphanGroups) == 0 {
 		t.Error("what a script left behind is not known")
 	}
 	collected("a script that left a process behind", leaves)

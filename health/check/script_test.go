@@ -17,8 +17,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 func shell(script string) Definition {
@@ -111,7 +111,7 @@ func alive(pid int) bool {
 }
 
 func TestScriptTimeout(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	mine := newChild(t)
 	d := shell(mine.spawn() + "echo so far; wait")

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 func TestTCP(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	silent := listen(t, func(net.Conn) {})
 	rude := listen(t, func(c net.Conn) { io.WriteString(c, "not TLS at all\r\n\r\n"); c.Close() })

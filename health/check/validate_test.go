@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 func TestCheckRules(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Create is the command that stores a new prepared query. The query's ID must be unused. Its

@@ -3,7 +3,7 @@ package prepared
 import (
 	"strings"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // markQueries is the name of the [Mark] that holds the index of the last change to any prepared

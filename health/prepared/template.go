@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-sd/muster/filter"
+	"github.com/muster-sd/muster/internal/filter"
 )
 
 // validateTemplate returns an error if the query is a template with an invalid type, regular

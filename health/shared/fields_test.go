@@ -3,7 +3,7 @@ package shared
 import (
 	"testing"
 
-	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
 )
 
 // Equal must compare every field. Otherwise a registration that changes only an ignored field would

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Table is an immutable set of shared nodes. Its rows must not be modified. [Table.Txn] creates the next version.

@@ -3,7 +3,7 @@ package etcd
 import (
 	"slices"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Batch is the command that executes the operations of several clients in one Raft log entry. Each

@@ -7,7 +7,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Changes yields the puts and deletions in revision from and later, in order. If from is below

@@ -5,8 +5,8 @@ import (
 	"hash/crc32"
 	"strings"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/imports"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // An import compares the source with the store as sorted lists of [imports.Item]. These prefixes

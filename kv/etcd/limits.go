@@ -3,7 +3,7 @@ package etcd
 import (
 	"fmt"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // These limits are enforced while a Raft log entry is applied. Changing one would make servers of

@@ -3,7 +3,7 @@ package etcd
 import (
 	"fmt"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // KeysQuery returns a [KeyPage] of the keys that begin with Prefix and sort after After.

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"math"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Table is an immutable version of the store. [Table.Txn] creates the next one.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // store applies commands as the state machine does.

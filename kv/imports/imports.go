@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Errors that both the etcd store and the ZooKeeper store return.

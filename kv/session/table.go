@@ -3,7 +3,7 @@ package session
 import (
 	"strings"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // markSessions is the name of the [Mark] that holds the index of the last change to any session.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/imports"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Import is the command that executes one step of an import from a ZooKeeper ensemble. In Nodes, a

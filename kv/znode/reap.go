@@ -3,7 +3,7 @@ package znode
 import (
 	"iter"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Reap is the leader's command that deletes empty containers and expired TTL nodes.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/imports"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Session is a ZooKeeper client's session. It survives the loss of a connection or a server,

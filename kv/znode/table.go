@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/imports"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Counter is the single row that holds the last zxid. A table that has never been written to has no

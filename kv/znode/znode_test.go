@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // tree is a test fixture that applies commands to a table on behalf of one session. It uses its

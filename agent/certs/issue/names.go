@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/charset"
+	"github.com/muster-sd/muster/internal/text/charset"
 )
 
 // domainOf validates a DNS domain, and returns it without a trailing dot. An empty domain yields

@@ -3,7 +3,7 @@ package statetest
 
 import (
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Commands returns a pointer to a new zero value of every command type.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 var binDir = flag.String("bin", "", "`directory` with etcd and etcdctl; by default they are built")
@@ -21,7 +21,7 @@ var binDir = flag.String("bin", "", "`directory` with etcd and etcdctl; by defau
 const timeout = 3 * time.Minute
 
 func TestMain(m *testing.M) {
-	parallel.Isolate()
+	testenv.Isolate()
 	defer proctest.RemoveBuilds()
 	m.Run()
 }

@@ -20,7 +20,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 var update = flag.Bool("update", false, "rewrite docs/reference/api-reference.md")
@@ -86,7 +86,7 @@ func readFile(t *testing.T, name string) string {
 // TestReference generates the API reference, running every example against a cluster, and
 // compares it with the manual. Values in responses may differ; their structure may not.
 func TestReference(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	paragraphs := strings.Split(strings.TrimSpace(readFile(t, referenceSource)), "\n\n")
 	var endpoints []*endpoint

@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"github.com/muster-sd/muster/agent/files"
-	"github.com/muster-sd/muster/agent/internal/vfs"
+	"github.com/muster-sd/muster/internal/sys/atomicfile"
+	"github.com/muster-sd/muster/internal/sys/vfs"
 )
 
 // keyLog is the key in raft.db that names the log's directory. If the key is absent, the log is in
@@ -96,7 +96,7 @@ func (o *legacyLog) copyOut(opts Options) error {
 	if err := directory.beforeChange("create directory"); err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(directory.dir), os.Mkdir(directory.dir, 0o700), files.SyncFolder(o.dir)); err != nil {
+	if err := errors.Join(os.RemoveAll(directory.dir), os.Mkdir(directory.dir, 0o700), atomicfile.SyncFolder(o.dir)); err != nil {
 		return fmt.Errorf("cannot create the Raft log directory: %w", err)
 	}
 	log, err := openWAL(directory, opts.Logger)

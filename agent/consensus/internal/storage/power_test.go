@@ -14,14 +14,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/sys/vfs/vfstest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // A torn write is discarded at every starting offset within a sector, even if its payload looks
 // like frames.
 func TestEveryTornWriteIsDiscarded(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	for _, kind := range []uint64{0, frameEntry, frameIndex, frameCommit} {
 		for shift := range sectorBytes / frameHeader {
@@ -58,7 +58,7 @@ func TestEveryTornWriteIsDiscarded(t *testing.T) {
 // TestPowerCutsLoseNothing interleaves appends, truncations, failed syncs, process crashes and
 // power cuts. An entry counts as acknowledged once an append returns or a restart has found it.
 func TestPowerCutsLoseNothing(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	for seed := range uint64(40) {
 		random, disk := rand.New(rand.NewPCG(seed, 0)), new(vfstest.Disk)

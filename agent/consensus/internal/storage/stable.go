@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/internal/sys/atomicfile"
 )
 
 const (
@@ -97,7 +97,7 @@ func createStable(dir string, values map[string][]byte) error {
 	if err := os.Rename(unfinished, filepath.Join(dir, stableFile)); err != nil {
 		return fmt.Errorf("cannot create %s: %w", stableFile, err)
 	}
-	return files.SyncFolder(dir)
+	return atomicfile.SyncFolder(dir)
 }
 
 // boltOptions returns the options for opening raft.db.

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/internal/vfs"
+	"github.com/muster-sd/muster/internal/sys/vfs"
 )
 
 // Options configures a [Store].

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/muster-sd/muster/agent/internal/vfs"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/sys/vfs"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // testLog is a log with fault injection.
@@ -122,7 +122,7 @@ func (f *testLog) has(first, last uint64) {
 // Whichever operation fails, and with or without a restart, acknowledged entries
 // survive, failed ones never reappear, and the log accepts writes again.
 func TestFailedWritesAreDiscarded(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	const size = smallSegment / 4 // large enough that the test also fills segments
 	for _, failing := range []string{"write", "flush", "make segment", "list segments"} {
 		for _, restarted := range []bool{false, true} {

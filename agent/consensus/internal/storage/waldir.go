@@ -19,7 +19,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/muster-sd/muster/agent/internal/vfs"
+	"github.com/muster-sd/muster/internal/sys/vfs"
 )
 
 // walDir is the log directory, which holds the segment files and a manifest that lists them. It

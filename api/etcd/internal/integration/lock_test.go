@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // post returns the lines of a gateway response, without spaces. In the requests, "bg==" is the name "n".
@@ -40,7 +40,7 @@ func expectLine(t *testing.T, lines <-chan string, want string) {
 }
 
 func TestLockWaitersSurviveALeaderChange(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	ctx, cluster := runParallel(t), agenttest.StartCluster(t, 3, 0, agenttest.Etcd())
 	a := cluster.Followers()[0]
 	c := dial(t, a)

@@ -26,7 +26,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 type client struct {
@@ -138,7 +138,7 @@ func TestLimits(t *testing.T) {
 }
 
 func TestQuotaAndAlarms(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	ctx, _, c := start(t, agenttest.HCL(`etcd { quota_bytes = 10000 }`))
 	must(c.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}))
 	expect(t, c.put(ctx, "a", 0, 0), rpctypes.ErrGRPCNoSpace)
@@ -231,7 +231,7 @@ func TestSnapshotRestore(t *testing.T) {
 }
 
 func TestFollowerAndFailover(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	ctx := runParallel(t)
 	cluster := agenttest.StartCluster(t, 3, 0, agenttest.Etcd())
 	c := dial(t, cluster.Followers()[0])

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/api/apitype"
 )
 
 func TestRejectionLeavesOtherServicesWorking(t *testing.T) {
@@ -58,9 +58,9 @@ func TestRejectionLeavesOtherServicesWorking(t *testing.T) {
 	expectRejections := func(want int) {
 		t.Helper()
 		agenttest.Eventually(t, "the doctor's findings", func() error {
-			var d api.Diagnosis
+			var d apitype.Diagnosis
 			err := a.GetJSON(t.Context(), "/v1/operator/doctor", &d)
-			found := slices.DeleteFunc(d.Findings, func(f api.Finding) bool { return f.Kind != "xds-rejected" })
+			found := slices.DeleteFunc(d.Findings, func(f apitype.Finding) bool { return f.Kind != "xds-rejected" })
 			if err != nil || len(found) != want || want > 0 && !strings.Contains(found[0].Summary, `rejected "bad.web": too round`) {
 				return fmt.Errorf("got %+v, %v", found, err)
 			}

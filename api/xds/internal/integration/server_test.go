@@ -30,8 +30,8 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/api/xds/internal/xdstest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 const (
@@ -227,7 +227,7 @@ func TestInvalidRequests(t *testing.T) {
 }
 
 func TestACLs(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	const management, reader = "11111111-2222-4333-8444-000000000000", "11111111-2222-4333-8444-000000000001"
 	var log agenttest.Buffer
@@ -265,7 +265,7 @@ func TestACLs(t *testing.T) {
 }
 
 func TestTLSAndConnectionLimit(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	ca := certstest.NewAuthority(t, "ca")
 	pair := ca.Issue(t, "agent")
@@ -306,7 +306,7 @@ func TestTLSAndConnectionLimit(t *testing.T) {
 
 // Without a quorum, clients keep their endpoints and new clients get them.
 func TestOutage(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	cluster := agenttest.StartCluster(t, 3, 1, agenttest.XDS())
 	a := cluster.Clients[0]
@@ -337,7 +337,7 @@ func TestOutage(t *testing.T) {
 // When an agent leaves the cluster, its instances are deregistered. The xDS clients of that agent
 // must not receive an empty assignment as a result.
 func TestLeavingAgent(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	cluster := agenttest.StartCluster(t, 3, 1, agenttest.XDS())
 	for _, a := range []*agenttest.Agent{cluster.Clients[0], cluster.Followers()[0]} {

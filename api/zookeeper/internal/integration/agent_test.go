@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/internal/testenv"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
@@ -26,7 +26,7 @@ func connectTo(t testing.TB, a *agenttest.Agent, previous *client) *client {
 }
 
 func TestLeaderDeletesExpiredNodes(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	a := agenttest.Start(t, agenttest.ZooKeeper(), agenttest.HCL(`zookeeper { container_check_interval = "1s" }`))
 	c := connectTo(t, a, nil)
@@ -50,7 +50,7 @@ func TestLeaderDeletesExpiredNodes(t *testing.T) {
 }
 
 func TestEmptyContainerOutlastsARestartOfItsChild(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := connectTo(t, agenttest.Start(t, agenttest.ZooKeeper()), nil)
 	c.do(fields{jute.CreateContainer, "/service", "", open, container}, create("/service/a", 0), remove("/service/a"), fields{jute.AddWatch, "/", 1})
@@ -65,7 +65,7 @@ func TestEmptyContainerOutlastsARestartOfItsChild(t *testing.T) {
 }
 
 func TestLeaderReportsLiveFollowers(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	cluster := agenttest.StartCluster(t, 3, 0, agenttest.ZooKeeper())
 	cluster.Eventually("mntr counts the followers", func() error {
@@ -83,7 +83,7 @@ func TestLeaderReportsLiveFollowers(t *testing.T) {
 }
 
 func TestSessionSurvivesItsServer(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	cluster := agenttest.StartCluster(t, 3, 0, agenttest.ZooKeeper())
 	leader, followers := cluster.Leader(), cluster.Followers()

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api/zookeeper"
-	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
 

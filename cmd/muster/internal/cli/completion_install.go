@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/internal/sys/atomicfile"
 )
 
 // TempPattern is the pattern for the suffix of a temporary file, which is renamed once it has been
@@ -125,7 +125,7 @@ func (s completionSetup) change(name, program string, install bool) (bool, error
 	if err != nil {
 		return false, err
 	}
-	return true, files.Replace(s.file, TempPattern, []byte(kept.String()), info.Mode().Perm())
+	return true, atomicfile.Replace(s.file, TempPattern, []byte(kept.String()), info.Mode().Perm())
 }
 
 // changeOwn writes or removes a file that contains only the completion script.
@@ -148,5 +148,5 @@ func (s completionSetup) changeOwn(name, program string, install bool) (bool, er
 	if old, err := os.ReadFile(s.file); err == nil && string(old) == script {
 		return false, nil
 	}
-	return true, files.Replace(s.file, TempPattern, []byte(script), 0o644)
+	return true, atomicfile.Replace(s.file, TempPattern, []byte(script), 0o644)
 }

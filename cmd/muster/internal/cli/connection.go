@@ -21,7 +21,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/consul/api"
 
-	"github.com/muster-sd/muster/agent/charset"
+	"github.com/muster-sd/muster/internal/text/charset"
 )
 
 // defaultAddress is the default address of the agent's HTTP API.

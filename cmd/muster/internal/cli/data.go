@@ -6,7 +6,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/charset"
+	"github.com/muster-sd/muster/internal/text/charset"
 )
 
 // ReadData resolves an argument that carries data: "@path" is the content of a

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/exectest"
+	"github.com/muster-sd/muster/internal/testenv/exectest"
 )
 
 func TestAnotherProgramAsTheImagesCommand(t *testing.T) {

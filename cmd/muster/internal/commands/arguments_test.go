@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
 )
 
 // echo is a runner that declares the flags of a real command. Instead of running that command, it

@@ -2,19 +2,19 @@
 package commands
 
 import (
-	"github.com/muster-sd/muster/cmd/muster/internal/aclcmd"
-	"github.com/muster-sd/muster/cmd/muster/internal/agentcmd"
-	"github.com/muster-sd/muster/cmd/muster/internal/catalogcmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
-	"github.com/muster-sd/muster/cmd/muster/internal/clustercmd"
-	"github.com/muster-sd/muster/cmd/muster/internal/democmd"
-	"github.com/muster-sd/muster/cmd/muster/internal/kvcmd"
-	"github.com/muster-sd/muster/cmd/muster/internal/migratecmd"
-	"github.com/muster-sd/muster/cmd/muster/internal/runcmd"
-	"github.com/muster-sd/muster/cmd/muster/internal/setupcmd"
-	"github.com/muster-sd/muster/cmd/muster/internal/snapshotcmd"
-	"github.com/muster-sd/muster/cmd/muster/internal/storecmd"
-	"github.com/muster-sd/muster/cmd/muster/internal/tlscmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/aclcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/agentcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/catalogcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/clustercmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/democmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/kvcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/migratecmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/runcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/setupcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/snapshotcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/storecmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands/tlscmd"
 )
 
 // Root returns the complete command tree.

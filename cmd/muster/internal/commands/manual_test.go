@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
 )
 
 // The migration guide lists every command, and marks the Consul commands that Muster lacks as

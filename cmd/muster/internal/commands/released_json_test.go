@@ -21,10 +21,10 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/fieldtest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // The fields of -format=json are derived from Go types, because real output omits many fields unless
@@ -35,7 +35,7 @@ import (
 // methods of the command's runner print. It fails if it finds none, or if a value is raw JSON. The
 // command then needs an entry in otherFields.
 func TestReleasedJSONFields(t *testing.T) {
-	parallel.SingleThreaded(t)
+	testenv.SingleThreaded(t)
 	s := loadSource(t)
 	other := otherFields(t, s)
 	var names []string
@@ -60,7 +60,7 @@ func otherFields(t *testing.T, s *source) map[string][]string {
 	const (
 		consul     = "github.com/hashicorp/consul/api"
 		server     = "github.com/muster-sd/muster/api"
-		catalogcmd = "github.com/muster-sd/muster/cmd/muster/internal/catalogcmd"
+		catalogcmd = "github.com/muster-sd/muster/cmd/muster/internal/commands/catalogcmd"
 	)
 	drain, _ := s.printedBy(catalogcmd, "printDrainJSON")
 	return map[string][]string{

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 

@@ -17,14 +17,14 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // A user exchanges a JWT for an ACL token, gets the permissions that the binding rule grants, and
 // logs out.
 func TestE2ELogin(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, `acl { enabled = true default_policy = "deny" }`))
 	muster(t, p, "kv", "put", "a", "b").Check(t, clitest.Want{Err: "MUSTER_HTTP_TOKEN_FILE", Code: 1})

@@ -21,15 +21,15 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // A Go program that uses the client-side load balancer sends a canary its share of the traffic. No
 // request fails during a deployment, a crash of an instance, or a failure of the program's agent or
 // of the servers.
 func TestE2EBalancer(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	requireOnPath(t, "curl")
 	findProgram(t, "jq")
@@ -203,7 +203,7 @@ func testBalancer(t *testing.T, c *proctest.Cluster, config *api.Config) {
 
 // The manual's program builds in a module of its own, and calls an instance.
 func TestE2EBalancerExample(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	agent := startServer(t, proctest.NewConfig(t, ""))
 	startWebInstance(t, agent, "web-1")

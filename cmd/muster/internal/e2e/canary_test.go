@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 const (
@@ -134,7 +134,7 @@ func (g *stableGroup) follow(t *testing.T, load *canaryLoad) {
 // Each proxy, configured as the manual describes, sends a canary its share of the traffic and stops
 // using a drained instance. No request fails.
 func TestE2ECanary(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	run := func(name string, test func(*testing.T, *proctest.Config)) {
 		t.Run(name, func(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // These flags set the duration and the random seed of the fault injection tests.
@@ -115,7 +115,7 @@ func TestFaults(t *testing.T) {
 		t.Skip("it takes minutes: give -faults")
 	}
 	t.Parallel()
-	seed := cmp.Or(*faultSeed, parallel.Seed(t))
+	seed := cmp.Or(*faultSeed, testenv.Seed(t))
 	began, rounds := time.Now(), 0
 	var operations atomic.Int64
 	for ; rounds == 0 || time.Since(began) < *faultTime && !t.Failed(); rounds++ {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/operator"
+	"github.com/muster-sd/muster/agent/cluster/operator"
 )
 
 // recoverLimit bounds the recovery of a cluster from a fault. It allows for a busy machine.

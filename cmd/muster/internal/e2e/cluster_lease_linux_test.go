@@ -159,7 +159,7 @@ type sourceEdit struct{ path, old, new string }
 
 var (
 	// blockingLog makes each log call wait until its line is written.
-	blockingLog = sourceEdit{"agent/logging/queue.go", "maxWait - q.overrun - time.Since(q.writing.began)", "time.Hour"}
+	blockingLog = sourceEdit{"agent/process/logging/queue.go", "maxWait - q.overrun - time.Since(q.writing.began)", "time.Hour"}
 	// endlessLease makes a lease never end once it has begun.
 	endlessLease = sourceEdit{
 		"agent/consensus/lease.go",

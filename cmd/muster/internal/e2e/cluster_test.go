@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // threeServers starts a cluster and waits until it is healthy.
@@ -40,7 +40,7 @@ func expectPeers(t *testing.T, p *proctest.Agent, want int) {
 // TestE2EClusterCommands runs the commands that change leadership and membership in a cluster of
 // three servers.
 func TestE2EClusterCommands(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := threeServers(t)
 	expectPeers(t, c.Servers[0], 3)
@@ -96,7 +96,7 @@ func TestE2EClusterCommands(t *testing.T) {
 // After two of three servers are permanently lost, the cluster can be recovered from the third
 // server's data.
 func TestE2EQuorumLost(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := threeServers(t)
 	if _, err := c.Servers[0].Client.KV().Put(&api.KVPair{Key: "kept", Value: []byte("yes")}, nil); err != nil {

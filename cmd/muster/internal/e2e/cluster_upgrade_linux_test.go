@@ -18,7 +18,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
+	"github.com/muster-sd/muster/cmd/muster/internal/e2e/zktest"
 )
 
 // upgradeTime is the minimum time for which TestUpgrade repeats each scenario.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/version"
+	"github.com/muster-sd/muster/internal/version"
 )
 
 // TestOldReleaseIsRefused lets a client agent join a server, where one of the two runs a release

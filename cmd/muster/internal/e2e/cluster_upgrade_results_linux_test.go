@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/transport/rpc"
 )
 
 // readLargeResults reads results above [rpc.LargeBytes] through a client agent whose binary differs

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
 )
 
 // TestE2EShellsComplete tests tab completion in real shells. Completing a key that contains shell

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // demoLimit exceeds the time that the demo gives its cluster to start.
@@ -34,7 +34,7 @@ type demoHost struct {
 }
 
 func newDemoHost(t *testing.T) *demoHost {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	h := &demoHost{t, t.TempDir(), t.TempDir()}
 	must := func(err error) {

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 const denyByDefault = `acl { enabled = true default_policy = "deny" tokens { initial_management = "root" } }` + "\n"
@@ -46,7 +46,7 @@ func reloadLikeSystemd(t *testing.T, p *proctest.Agent, configPath string) bool 
 }
 
 func TestE2EUnitReload(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := proctest.NewConfig(t, denyByDefault)
 	p := startServer(t, s)
@@ -73,7 +73,7 @@ func TestE2EUnitReload(t *testing.T) {
 // A container enables ACLs through the environment, and a setup script refers to built-in
 // objects by name and reads a policy that was saved on Windows.
 func TestE2EContainerSetup(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := proctest.NewConfig(t, "")
 	s.Env = []string{"CONSUL_LOCAL_CONFIG=" + denyByDefault}

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // An instance is in DNS only while its check passes. Registrations and check results survive a
@@ -61,7 +61,7 @@ func TestE2EServiceLife(t *testing.T) {
 // TestE2ERunningChecks tests checks that the agent runs itself. One check targets the agent's own
 // port, and another targets a port that the test closes.
 func TestE2ERunningChecks(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, ""))
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -148,7 +148,7 @@ func TestE2ECommands(t *testing.T) {
 }
 
 func TestE2ESignals(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	for _, test := range []struct {
 		name   string
@@ -212,7 +212,7 @@ func TestE2EReload(t *testing.T) {
 
 // An agent that cannot start prints the reason to standard error, and exits with code 1.
 func TestE2EStartErrors(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -22,10 +22,10 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
 	"github.com/muster-sd/muster/cmd/muster/internal/commands"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // usable maps each command to arguments with which it succeeds if an agent responds. FOLDER stands
@@ -309,7 +309,7 @@ var finishing = map[string]int{"exec": 1, "lock": 1, "monitor": 0, "snapshot age
 
 // Each command can be interrupted while it waits for an agent that does not answer.
 func TestE2EEveryCommandInterrupted(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	binary(t) // may skip the test, so call it first
 	sideBySide(t, everyCommand(t), func(c tried) {
@@ -395,7 +395,7 @@ var withoutToken = map[string]bool{"catalog datacenters": true, "health": true, 
 // that prints data also supports JSON, fails if its output cannot be written, and exits quietly if
 // the reader closes the pipe.
 func TestE2EEveryCommandAnswered(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	const root = "5ec4e755-0000-4000-8000-000000000001"
 	s := proctest.NewConfig(t, fmt.Sprintf("acl { enabled = true\n tokens { initial_management = %q } }", root))

@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // onNodes is a shell script that succeeds on node n1, fails on n2, hangs on n3, and creates a file
@@ -30,7 +30,7 @@ esac`
 // "muster exec" runs a command on several nodes. It fails on one node and is slow on another, and a
 // third node refuses to run it.
 func TestE2EExec(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	const root = "5ec4e755-0000-4000-8000-000000000001"
 	folder := t.TempDir()

@@ -11,7 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 const (
@@ -28,7 +28,7 @@ const (
 // The only server of a cluster accepts writes right after its process starts, both at the first
 // start and after a restart. It does not wait for an election timeout.
 func TestFirstWrite(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	binary(t) // build the binary before the measurement
 	for _, multiplier := range []int{1, consensus.MaxMultiplier} {

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
 )
 
 var recordCluster = flag.String("record-cluster", "", "`version=binary` of a release, whose cluster TestRecordCluster writes to testdata/clusters/version")

@@ -18,8 +18,8 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 const (
@@ -40,7 +40,7 @@ const (
 // With the sample configuration, HAProxy distributes requests according to the weights that Muster
 // reports, and picks up changes without failing a request.
 func TestE2EHAProxy(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	withAndWithoutACLs(t, testHAProxy)
 }

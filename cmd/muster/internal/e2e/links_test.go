@@ -10,7 +10,7 @@ import (
 	"testing"
 	"unicode"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 var (
@@ -22,8 +22,8 @@ var (
 
 // Links in Markdown files resolve, as do references to the manual in code, samples and alert rules.
 func TestLinks(t *testing.T) {
-	parallel.Long(t)
-	parallel.SingleThreaded(t)
+	testenv.Long(t)
+	testenv.SingleThreaded(t)
 	t.Parallel()
 	checkLinks(t, sourceTop)
 }

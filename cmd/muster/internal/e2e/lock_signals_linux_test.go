@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // worker is a shell command that prints its process ID and keeps running.
@@ -49,7 +49,7 @@ func (l *lockTour) startJob(t *testing.T, setup, script string) (*exec.Cmd, *os.
 
 // After a signal, the next holder starts only when all processes of the previous one have exited.
 func TestE2ELockSignals(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	// Under nohup, the jobs would inherit an ignored SIGHUP. Catch the signal here, because a child
@@ -95,7 +95,7 @@ func TestE2ELockSignals(t *testing.T) {
 }
 
 func TestE2ELockSparesProcesses(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	for _, test := range []struct{ name, setup, script string }{

@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // lockTour is an agent against which a test runs "muster lock".
@@ -61,7 +61,7 @@ func (l *lockTour) holder(key string) string {
 
 // TestE2ELock runs commands under a lock, one after the other.
 func TestE2ELock(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	guarded := binary(t) + " kv put -http-addr=" + l.Address() + ` -lock="$MUSTER_LOCK_KEY" -fence="$MUSTER_LOCK_FENCE" done 41`
@@ -102,7 +102,7 @@ func TestE2ELock(t *testing.T) {
 // session is destroyed, when a snapshot restore replaces its fencing token, and when the agent is
 // killed.
 func TestE2ELockIsLost(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	// begin starts "muster lock" with a command that runs until it gets SIGTERM, and returns once
@@ -160,7 +160,7 @@ func TestE2ELockIsLost(t *testing.T) {
 // TestE2ELockIsInterrupted interrupts a "muster lock" process that holds the lock, and one that
 // waits for it.
 func TestE2ELockIsInterrupted(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	begin := func(command string) *proctest.Process {
@@ -193,7 +193,7 @@ func TestE2ELockIsInterrupted(t *testing.T) {
 // "muster lock" reports an error if the lock is already in use with a different number of holders
 // (-n).
 func TestE2ELockForOthers(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	self := binary(t) + " lock -http-addr=" + l.Address()
@@ -206,7 +206,7 @@ func TestE2ELockForOthers(t *testing.T) {
 // TestE2ELeaderScript runs two candidates with the sample leader election script, and makes the
 // first one resign.
 func TestE2ELeaderScript(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	folder := t.TempDir()

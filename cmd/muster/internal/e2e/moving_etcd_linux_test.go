@@ -17,7 +17,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
 )
 
 var movingIn = flag.Bool("moving", false, "run real etcd and ZooKeeper programs against three servers; see the Makefile")

@@ -19,7 +19,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
 )
 
 // Two ClickHouse replicas move from ZooKeeper into a store that is in use, and replicate through a leader kill.

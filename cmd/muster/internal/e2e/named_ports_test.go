@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // registerWithPort registers an instance of web whose port "second" has the given number. Nothing
@@ -28,7 +28,7 @@ func registerWithPort(t *testing.T, a *proctest.Agent, id string, port, weight i
 }
 
 func TestE2EHAProxyWithANamedPort(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	program, s := findProgram(t, "haproxy"), proctest.NewConfig(t, "")
 	agent := startServer(t, s)
@@ -41,7 +41,7 @@ func TestE2EHAProxyWithANamedPort(t *testing.T) {
 }
 
 func TestE2EXDSWithANamedPort(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := newCluster(t, 1, 0, "")
 	agent, address := c.Servers[0], openPort(t, c, "xds")[0]

@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
 	"github.com/muster-sd/muster/cmd/muster/internal/commands"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // oddNames are names with slashes, dots and escapes, such as an empty shell variable, a URL or
@@ -30,7 +30,7 @@ const manyCommands = "limits { http_max_conns_per_client = 900 }"
 // The kv commands use each key exactly as it is given on the command line. Writing, reading,
 // exporting, importing or deleting a key does not affect keys with similar names.
 func TestE2EKeysAreLiteral(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, manyCommands))
 	muster := func(arguments ...string) string {
@@ -104,7 +104,7 @@ func TestE2EKeysAreLiteral(t *testing.T) {
 // Commands use the names of instances, nodes and services exactly as they are given on the command
 // line.
 func TestE2EServicesAreLiteral(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, manyCommands))
 	muster := func(want string, command string, arguments ...string) {

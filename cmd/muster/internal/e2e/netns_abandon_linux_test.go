@@ -25,7 +25,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
+	"github.com/muster-sd/muster/cmd/muster/internal/e2e/zktest"
 )
 
 var partitions = flag.Int("partitions", 20, "how many partitions TestNetnsAbandonedWrites injects")

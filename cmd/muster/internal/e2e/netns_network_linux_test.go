@@ -22,7 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // tunNetwork connects network namespaces. Each has a TUN device whose packets this process forwards,
@@ -77,7 +77,7 @@ func newTUNNetwork(t *testing.T) (network *tunNetwork, seed uint64) {
 	if out, err := exec.Command("unshare", "--net", "true").CombinedOutput(); err != nil {
 		t.Skipf("network namespaces cannot be made here: %v: %s", err, out)
 	}
-	seed = cmp.Or(*faultSeed, parallel.Seed(t))
+	seed = cmp.Or(*faultSeed, testenv.Seed(t))
 	t.Logf("to repeat: -faults.seed=%d", seed)
 	return &tunNetwork{links: map[netip.Addr]*tunLink{}, cuts: map[[2]string]bool{}, random: rand.New(rand.NewPCG(seed, seed))}, seed
 }

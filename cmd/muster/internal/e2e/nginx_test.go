@@ -12,13 +12,13 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // With the manual's configuration, nginx sends requests to an instance only while the instance is
 // healthy.
 func TestE2ENginx(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	withAndWithoutACLs(t, testNginx)
 }

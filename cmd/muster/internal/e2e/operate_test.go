@@ -10,14 +10,14 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // TestE2EOperate runs the commands that operate an agent, in an order in which each command's
 // output shows the effect of earlier ones.
 func TestE2EOperate(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := proctest.NewConfig(t, `service { name = "web" port = 80 }`)
 	p := startServer(t, s)

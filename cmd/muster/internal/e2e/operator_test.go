@@ -9,14 +9,14 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // After "operator raft recover", the only remaining server of a cluster starts again with all its
 // data.
 func TestE2ERecover(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := proctest.NewConfig(t, "")
 	data := s.DataDir()
@@ -56,7 +56,7 @@ func TestE2ERecover(t *testing.T) {
 
 // TestE2EOperator runs the "muster operator" commands against a single server.
 func TestE2EOperator(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, ""))
 	for _, step := range []struct {

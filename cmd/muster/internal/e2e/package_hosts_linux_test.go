@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
 )
 
 var debianPackage = flag.String("deb", "", "run the TestPackage tests with this Debian package `file`; they need root, systemd and cgroup v2")

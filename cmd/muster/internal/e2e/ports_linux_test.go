@@ -22,7 +22,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // startListener starts a process that holds a listening socket, which is all that a TCP check needs.
@@ -135,7 +135,7 @@ func startInGroup(t *testing.T, program string, arguments ...string) *proctest.P
 }
 
 func TestE2EHandover(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	binary(t)
 	for name, server := range map[string]reloadable{

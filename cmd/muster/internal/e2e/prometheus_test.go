@@ -15,13 +15,13 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // With the manual's configuration, Prometheus discovers and scrapes the services in the catalog,
 // and stops when they are deregistered.
 func TestE2EPrometheus(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	withAndWithoutACLs(t, testPrometheusDiscovery)
 	t.Run("agent metrics", testPrometheusScrapesSecureAgent)

@@ -18,9 +18,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/agent/platformtest"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 const (
@@ -96,7 +95,7 @@ func TestREADME(t *testing.T) {
 		}
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			if page != filepath.Join(sourceTop, "README.md") {
-				parallel.Long(t)
+				testenv.Long(t)
 			}
 			t.Parallel()
 			if filepath.Base(page) == "shared-nodes.md" {
@@ -132,7 +131,7 @@ func requireAddresses(t *testing.T, blocks []block) {
 	for _, b := range blocks {
 		for _, address := range loopback.FindAllString(b.commands, -1) {
 			for _, i := range []string{"1", "2", "3"} {
-				platformtest.RequireLoopback(t, os.Expand(address, func(string) string { return i }))
+				testenv.RequireLoopback(t, os.Expand(address, func(string) string { return i }))
 			}
 		}
 	}

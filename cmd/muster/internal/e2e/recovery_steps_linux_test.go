@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/exectest"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv/exectest"
 )
 
 // The steps of "Recovering a secure cluster" bring the client agent back if the new servers have

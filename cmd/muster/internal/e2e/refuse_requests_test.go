@@ -14,13 +14,13 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // A rejected request gets an error that gives the reason, and changes nothing in the replicated
 // state, in the agent's local state or on disk, even after a restart.
 func TestRefuseRequests(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	const node = `"Node":"n9","Address":"192.0.2.9"`
 	// A lone server stores its network coordinate some time after its start.

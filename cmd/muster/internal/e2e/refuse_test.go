@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // refusal is a test case in which an agent must refuse to start. prepare changes a valid server's
@@ -277,7 +277,7 @@ func TestRefuseUnwritableData(t *testing.T) {
 // An agent refuses to start on a data directory that another agent is using, and does not disturb
 // that agent.
 func TestRefuseDataInUse(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	other := startServer(t, proctest.NewConfig(t, ""))
 	folder := other.DataDir()
@@ -300,7 +300,7 @@ func TestRefuseDataInUse(t *testing.T) {
 // unchanged. Starting with an empty state instead would lose everything. After the files are
 // repaired, the agent has all its data.
 func TestRefuseDamagedData(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	template := proctest.NewConfig(t, busySnapshots)
 	p := startServer(t, template)

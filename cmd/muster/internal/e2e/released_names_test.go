@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/agent/agenttest/fieldtest"
 )
 
 // inlinePhrases maps the serious log messages that have no constant to the file that logs them.
 var inlinePhrases = map[string]string{
-	"this server's state is corrupt in memory":                       "agent/operator/state_repair.go",
-	"the servers have different states, and no quorum agrees on one": "agent/leader/hashes.go",
+	"this server's state is corrupt in memory":                       "agent/cluster/operator/state_repair.go",
+	"the servers have different states, and no quorum agrees on one": "agent/cluster/leader/hashes.go",
 }
 
 func TestReleasedPhrases(t *testing.T) {

@@ -5,14 +5,14 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // With auto_reload_config, a changed configuration file takes effect without a signal. "muster
 // reload" reports an invalid file, and the changed settings that need a restart.
 func TestE2EAutoReload(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	const auto = "auto_reload_config = true\n"
 	s := proctest.NewConfig(t, auto)

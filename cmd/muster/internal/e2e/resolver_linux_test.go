@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // onlyResolver is a script that simulates a machine whose resolv.conf names only the agent. It adds
@@ -33,7 +33,7 @@ done
 // A machine that uses the agent as its only resolver can look up both catalog names and external
 // names.
 func TestTheOnlyResolver(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	if got := runInNamespaces(t, onlyResolver, "dnsmasq"); got != "10.0.0.5 STREAM web.service.consul 192.0.2.1 STREAM www.example.com" {
 		t.Errorf("got %s", got)
@@ -85,7 +85,7 @@ for resolver in 127.0.0.1 127.0.0.2; do count $resolver 200 '10.0.0.1..'; done
 `
 
 func TestResolversFollowCanary(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	var few, many, throughUnbound, drained, drainedInUnbound int
 	got := runInNamespaces(t, canaryHost, "unbound")
@@ -128,7 +128,7 @@ done
 `
 
 func TestResolversFindHostNames(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	const want = "./glibc 60 192.0.2.7 ./musl 60 192.0.2.7 ./go 60 192.0.2.7 java 60 192.0.2.7 shop.example.test."
 	if got := runInNamespaces(t, namedInstances, "dnsmasq curl gcc musl-gcc go java"); got != want {

@@ -21,7 +21,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 var deploymentsFlag = flag.Bool("deployments", false, "run deployments, reboots and restarts behind real load balancers, for about seven minutes")
@@ -280,7 +280,7 @@ func (f *webFleet) drainLast(t *testing.T) {
 
 // After a broken release, the script begins with the instances that are drained, gone or failing, even if none is available.
 func TestE2ERollingDeploymentOrder(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	requireOnPath(t, "curl")
 	findProgram(t, "jq")

@@ -18,14 +18,14 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
-	"github.com/muster-sd/muster/agent/exectest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
+	"github.com/muster-sd/muster/internal/testenv/exectest"
 )
 
 // The manual's rolling deployment script replaces every instance, and the manual's commands reboot
 // a host. No request fails, although the load balancers pick up changes slowly and never retry.
 func TestE2ERollingDeployment(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("it waits for load balancers for two minutes")
 	}

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
 )
 
 func TestRTTWithOneNode(t *testing.T) {

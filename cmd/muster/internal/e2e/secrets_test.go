@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // secrets maps descriptions to secret values that must not appear in an agent's output.
@@ -45,7 +45,7 @@ func (s secrets) expectNone(t *testing.T, where, text string) {
 // An agent does not reveal the secrets in its configuration or in requests. They must not appear in
 // its most verbose log, in responses and errors, or in files that other users can read.
 func TestE2ESecretsStaySecret(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	uuid := func(n int) string { return fmt.Sprintf("5ec4e755-0000-4000-8000-%012d", n) }
 	known := secrets{}

@@ -20,8 +20,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/certs/certstest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/agent/platformtest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 const (
@@ -36,8 +35,8 @@ const (
 // The manual's trial cluster starts with five commands and rejects unauthenticated clients.
 // No request fails while its gossip key, CA and certificates are rotated.
 func TestE2ESecureCluster(t *testing.T) {
-	platformtest.RequireLinux(t, "GNU sed and additional loopback addresses")
-	parallel.Long(t)
+	testenv.RequireLinux(t, "GNU sed and additional loopback addresses")
+	testenv.Long(t)
 	t.Parallel()
 	blocks := readBlocks(t, pagePath(t, trialPage))
 	if commands := regexp.MustCompile(`(?m)^(bin/muster|for|until) `).FindAllString(blocks[0].commands, -1); len(commands) != 5 {

@@ -20,8 +20,8 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/backoff"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // podRequest is a request of an application about its instance. The check is an HTTP check if URL is set.
@@ -158,7 +158,7 @@ func (d *deployment) change(op string, from, to int) {
 
 // Two clients deploy 50 instances through HAProxy and replace them all, while each server in turn is killed.
 func TestE2ESharedNode(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	program := findProgram(t, "haproxy")
 	if exec.Command("/usr/bin/python3", "-c", "import consul").Run() != nil {

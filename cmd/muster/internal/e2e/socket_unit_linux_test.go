@@ -3,7 +3,7 @@ package e2e
 import (
 	"testing"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // wildcardSocketUnit is a script that passes the agent one socket for all IPv4 addresses and one for
@@ -22,7 +22,7 @@ done
 // The agent cannot bind a wildcard address beside another address itself, but a socket unit can.
 // Such a configuration worked in 0.14, so the agent must not refuse it.
 func TestSocketUnitWithAWildcard(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	if got := runInNamespaces(t, wildcardSocketUnit, "systemd-socket-activate"); got != "127.0.0.2 [::1]" {
 		t.Errorf("got %s", got)

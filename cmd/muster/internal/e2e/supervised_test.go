@@ -12,14 +12,14 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/platformtest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // listenAsSupervisor opens a systemd notification socket. It returns the environment that points an
 // agent to the socket, and a function that returns the next notification.
 func listenAsSupervisor(t *testing.T, watchdog string) (env []string, next func() string) {
 	t.Helper()
-	platformtest.RequireLinux(t, "systemd's notification protocol")
+	testenv.RequireLinux(t, "systemd's notification protocol")
 	path := filepath.Join(t.TempDir(), "notify")
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
@@ -101,7 +101,7 @@ check { name = "env" interval = "1s" args = ["/bin/sh", "-c", "env > `+seen+`.ne
 // A load balancer that polls a starting agent gets the first result of a check, not its initial status.
 func TestE2EHealthWaitsForTheFirstResult(t *testing.T) {
 	t.Parallel()
-	platformtest.RequireLinux(t, "the sleep command")
+	testenv.RequireLinux(t, "the sleep command")
 	p := launch(t, proctest.NewConfig(t, `enable_local_script_checks = true
 service { name = "web" check { interval = "1m" args = ["sleep", "1"] } }`))
 	var status int

@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // logStoreKeys sets all the configuration keys whose names suggest that they affect how the Raft
@@ -36,7 +36,7 @@ raft_boltdb { NoFreelistSync = true }
 // whatever its settings. The exception is a development agent, which keeps nothing on disk. That
 // case shows that the test can detect a premature response.
 func TestSyncBeforeAnswer(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	for _, test := range []struct {
 		name  string

@@ -9,13 +9,13 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // The directory that "tls bootstrap" writes for an agent has everything that the agent needs, and
 // still works after it is moved.
 func TestE2EBootstrappedAgent(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	folder := t.TempDir()
 	cluster, copied := filepath.Join(folder, "cluster"), filepath.Join(folder, "elsewhere")

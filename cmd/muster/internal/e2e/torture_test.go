@@ -21,7 +21,7 @@ import (
 
 	"github.com/muster-sd/muster/agent"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // These flags set the duration, number of rounds and random seed of TestTorture. Environment
@@ -89,11 +89,11 @@ raft_trailing_logs = 8
 // server must become the leader without help, and have every acknowledged write. It must have no
 // partial write and no data that was never written, and its index must never decrease.
 func TestTorture(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	seed := *tortureSeed
 	if seed == 0 {
-		seed = parallel.Seed(t)
+		seed = testenv.Seed(t)
 	}
 	t.Logf("to begin at the same place: -torture.seed=%d", seed)
 	rounds := *tortureRounds

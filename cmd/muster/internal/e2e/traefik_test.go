@@ -10,13 +10,13 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // With the manual's configuration, Traefik picks up changes in the catalog, and in the routers and
 // services that are stored in the KV store.
 func TestE2ETraefik(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	withAndWithoutACLs(t, testTraefik)
 }

@@ -8,14 +8,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // Every message quoted in the manual's error tables occurs in the source, apart from the
 // variable parts marked with an ellipsis.
 func TestTroubleshootingNamesRealMessages(t *testing.T) {
-	parallel.Long(t)
-	parallel.SingleThreaded(t)
+	testenv.Long(t)
+	testenv.SingleThreaded(t)
 	t.Parallel()
 	var source strings.Builder
 	err := filepath.WalkDir(sourceTop, func(path string, _ fs.DirEntry, err error) error {

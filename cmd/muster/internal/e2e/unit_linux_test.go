@@ -10,13 +10,13 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // In the unit's environment, a reload without a token gets the agent's result, and a signal has its own exit status.
 func TestE2EUnitResults(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := proctest.NewConfig(t, denyByDefault)
 	s.Env = []string{"RUNTIME_DIRECTORY=" + t.TempDir(), "MUSTER_SIGNAL_EXIT_STATUS=143"}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/agent/platformtest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // clockTick is the unit of times in /proc: Linux shows hundredths of a second
@@ -27,7 +27,7 @@ type usage struct {
 // Linux.
 func usageOf(t testing.TB, pid int) usage {
 	t.Helper()
-	platformtest.RequireLinux(t, "/proc")
+	testenv.RequireLinux(t, "/proc")
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		t.Skipf("no figures of processes here: %v", err)

@@ -15,14 +15,14 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // Watches in a configuration file and "muster watch" report each change once, and only what their
 // token may read, even while the agent is reloaded and restarted.
 func TestE2EWatch(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	const root = "6a1253d2-1785-24fd-91c2-f8e78c745511"
 	told := &clitest.Buffer{}

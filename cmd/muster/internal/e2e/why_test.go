@@ -10,14 +10,14 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // TestE2EWhy puts an instance through common failures, and checks each time that the explanation of
 // "muster why" agrees with DNS.
 func TestE2EWhy(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, ""))
 	name := "web.service.consul."

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // grpcExample returns the path of the manual's gRPC program.
@@ -31,7 +31,7 @@ func grpcExample(t *testing.T) string {
 // Unmodified gRPC clients send a canary its share of the calls and stop using a drained instance.
 // No call fails, although the leader is killed meanwhile.
 func TestE2EXDS(t *testing.T) {
-	parallel.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	binary(t)
 	t.Run("grpc-go", func(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
+	"github.com/muster-sd/muster/cmd/muster/internal/e2e/zktest"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
+	"github.com/muster-sd/muster/cmd/muster/internal/e2e/zktest"
 )
 
 var (

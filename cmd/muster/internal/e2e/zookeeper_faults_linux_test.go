@@ -11,7 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
+	"github.com/muster-sd/muster/cmd/muster/internal/e2e/zktest"
 )
 
 var zooKeeperRounds = flag.Int("zookeeper.rounds", 1, "how often the ZooKeeper fault tests inject each fault")

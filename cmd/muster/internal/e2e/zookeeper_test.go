@@ -12,7 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
+	"github.com/muster-sd/muster/cmd/muster/internal/e2e/zktest"
 )
 
 var zooKeeperTests = flag.Bool("zookeeper", false, "run the ZooKeeper tests and benchmarks, which need the Debian packages in .ci/install")

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/platformtest"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 func TestCrashLoopsGetNoQuickRestart(t *testing.T) {
@@ -48,7 +48,7 @@ func TestCrashLoopsGetNoQuickRestart(t *testing.T) {
 }
 
 func TestSocketsOfCrashedProcessesAreRemoved(t *testing.T) {
-	platformtest.RequireLinux(t, "systemd's runtime directory")
+	testenv.RequireLinux(t, "systemd's runtime directory")
 	dir := t.TempDir()
 	t.Setenv("RUNTIME_DIRECTORY", dir)
 	const impossiblePID = 1 << 30

@@ -1,0 +1,90 @@
+package security_test
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/integration"
+	"github.com/muster-sd/muster/internal/testenv"
+)
+
+// Rotating the gossip keys must not disturb the agents. An agent that restarts afterwards must use
+// the new key, whichever key its configuration names.
+func TestGossipKeysAreReplacedUnderLoad(t *testing.T) {
+	testenv.Long(t)
+	agenttest.Virtual(t, testGossipKeysAreReplacedUnderLoad)
+}
+
+func testGossipKeysAreReplacedUnderLoad(t *testing.T) {
+	key := func(i int) string {
+		return base64.StdEncoding.EncodeToString([]byte(fmt.Sprintf("a key of 16 b %02d", i)))
+	}
+	folder := t.TempDir()
+	c := agenttest.StartCluster(t, 3, 1, agenttest.Each(func(name string) []agenttest.Option {
+		return []agenttest.Option{agenttest.HCL(fmt.Sprintf("encrypt = %q", key(0))), agenttest.OnDisk(filepath.Join(folder, name))}
+	}))
+	client := c.Clients[0]
+
+	ctx, stop := context.WithCancel(t.Context())
+	var written atomic.Int64
+	done := make(chan error, 1)
+	go func() {
+		for ctx.Err() == nil {
+			if err := client.WriteKey(ctx, "x", "y"); err != nil && ctx.Err() == nil {
+				done <- err
+				return
+			}
+			written.Add(1)
+		}
+		done <- nil
+	}()
+	const rounds = 3
+	for i := range rounds {
+		for _, step := range []struct {
+			method string
+			key    string
+		}{{http.MethodPost, key(i + 1)}, {http.MethodPut, key(i + 1)}, {http.MethodDelete, key(i)}} {
+			status, text, err := client.Do(t.Context(), step.method, "/v1/operator/keyring", strings.NewReader(`{"Key": "`+step.key+`"}`))
+			if err != nil || status != http.StatusOK {
+				t.Fatalf("round %d: %s: %d %s %v", i, step.method, status, text, err)
+			}
+		}
+	}
+	stop()
+	if err := <-done; err != nil {
+		t.Errorf("a write failed meanwhile: %v", err)
+	}
+	t.Logf("%d writes meanwhile", written.Load())
+
+	keysAre := func(a *agenttest.Agent) {
+		t.Helper()
+		status, got, err := a.Do(t.Context(), http.MethodGet, "/v1/operator/keyring", nil)
+		last := key(rounds)
+		want := fmt.Sprintf(`[{"WAN":true,"Datacenter":"dc1","Segment":"","Keys":{%q:3},"PrimaryKeys":{%q:3},"NumNodes":3},`+
+			`{"WAN":false,"Datacenter":"dc1","Segment":"","Keys":{%q:4},"PrimaryKeys":{%q:4},"NumNodes":4}]`, last, last, last, last)
+		if err != nil || status != http.StatusOK || got != want {
+			t.Errorf("%s lists %d %s %v\nwant %s", a.Name, status, got, err, want)
+		}
+	}
+	keysAre(c.Servers[1])
+	client.Restart()
+	c.Eventually("the client agent is back", func() error {
+		if pool := integration.Stats(t, c.Servers[0])["serf_lan"]; pool["failed"] != "0" || pool["left"] != "0" {
+			return fmt.Errorf("the pool is %v", pool)
+		}
+		return nil
+	})
+	keysAre(client)
+	info, err := os.Stat(filepath.Join(folder, client.Name, "serf", "local.keyring"))
+	if err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("the file of keys: %v %v", info, err)
+	}
+}

@@ -1,0 +1,100 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/limit/cache"
+	"github.com/muster-sd/muster/internal/mvcc"
+)
+
+// Limits of the cache of compiled permissions.
+const (
+	maxAskers     = 1024
+	maxAskerBytes = 32 << 20
+)
+
+// Down configures how a client agent resolves tokens while it cannot reach any server.
+type Down struct {
+	// Policy is "allow", "deny", "extend-cache" or "async-cache".
+	Policy string
+	// TTL is how long cached permissions stay valid under the policies "allow" and "deny".
+	TTL time.Duration
+	// Open is set if the default policy is "allow". With "extend-cache" and "async-cache", a token
+	// that is not cached then has all permissions.
+	Open bool
+}
+
+// Client returns the Access of a client agent, which gets the permissions of tokens from its
+// servers. kept must be a cache that keeps the results of stale reads up to date, and reports their
+// age while no server can be reached. store is used for lookups at the leader. The memory of the
+// compiled permissions is charged to pool, which may be nil.
+func Client(pool *cache.Pool, node string, recovery func() string, store, kept Reader, down Down, now func() time.Time) *Access {
+	c := client{kept, down, now, cache.New[*acl.Granted, *acl.Asker](maxAskers, maxAskerBytes).Join(pool)}
+	return newAccess(node, recovery, store, c)
+}
+
+type client struct {
+	cached Reader
+	down   Down
+	now    func() time.Time
+	askers *cache.Cache[*acl.Granted, *acl.Asker]
+}
+
+func (c client) find(ctx context.Context, token string) (*acl.Asker, error) {
+	g, meta, err := readGrants(ctx, c.cached, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, "")
+	switch {
+	case isOutage(err):
+		return c.applyDownPolicy()
+	case err != nil:
+		return nil, err
+	case (!meta.KnownLeader || meta.LastContact > rpc.MaxLag) && meta.LastContact > c.down.TTL && !DownPolicyOf(c.down.Policy).ExtendsCache:
+		return c.applyDownPolicy()
+	case g.ExpiresAt != 0 && c.now().UnixNano() >= g.ExpiresAt:
+		return nil, errGone
+	}
+	if a, ok := c.askers.Get(g); ok {
+		return a, nil
+	}
+	a, err := g.Asker()
+	if err == nil {
+		c.askers.Put(g, a, a.Size())
+	}
+	return a, err
+}
+
+// isOutage reports whether err means that no server is available. Only such an error activates the
+// down policy; after any other, the request fails.
+func isOutage(err error) bool {
+	switch mvcc.CodeOf(err) {
+	case mvcc.NoLeader, mvcc.NotReady, mvcc.ShuttingDown:
+		return true
+	}
+	return false
+}
+
+// applyDownPolicy decides about a token that has no usable cached permissions while no server can
+// be reached. It returns either the anonymous identity with all permissions, or a denial.
+func (c client) applyDownPolicy() (*acl.Asker, error) {
+	if p := DownPolicyOf(c.down.Policy); p.Allows || (p.ExtendsCache && c.down.Open) {
+		return &acl.Asker{Accessor: acl.AnonymousAccessor, Permissions: acl.Compile(nil, true)}, nil
+	}
+	return nil, unresolved{&mvcc.Error{Code: mvcc.Denied, Text: textUnreachable + ", and acl.down_policy is \"" + c.down.Policy + "\""}}
+}
+
+// unresolved is a denial by the down policy. It also matches [mvcc.NoLeader], which tells a front end that the token may be valid.
+type unresolved struct{ denial error }
+
+func (e unresolved) Error() string   { return e.denial.Error() }
+func (e unresolved) Unwrap() []error { return []error{e.denial, &mvcc.Error{Code: mvcc.NoLeader}} }
+
+const textUnreachable = "Permission denied: no server can be reached to resolve the token"
+
+// IsUnreachable reports whether a token was denied only because no server could resolve it.
+func IsUnreachable(err error) bool {
+	_, ok := errors.AsType[unresolved](err)
+	return ok
+}

@@ -1,0 +1,211 @@
+package membership
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/cluster/leader"
+	"github.com/muster-sd/muster/agent/cluster/recovery"
+	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/agent/transport/method"
+	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/mvcc"
+)
+
+// hashWait is how long a request for the state hash at a Raft index waits for that index to be
+// applied.
+const hashWait = 4 * time.Second
+
+// ServerStats is the status that a server reports to other agents.
+type ServerStats struct {
+	leader.ServerStats
+	// Voters lists the IDs of the voters in the server's Raft configuration. Peers is the number of
+	// all servers in that configuration.
+	Voters []string
+	Peers  int
+	// Leader is the ID of the leader that the server knows, or empty.
+	Leader string
+	// Cluster is the server's cluster ID, or empty while the ID is unknown.
+	Cluster string `json:",omitempty"`
+	// Hash is the server's state hash at the Raft index that the request named. It is nil if the
+	// request named no index, or if the hash is unknown.
+	Hash *mvcc.Sum `json:",omitempty"`
+	// Memory is the server's memory limit.
+	Memory *memory.Limit `json:",omitempty"`
+	// Data summarizes the server's data. It is sent only if another server asks for it.
+	Data *DataSummary `json:",omitempty"`
+	// Recovery holds the server's outages, uptime and changes of address, from which other servers
+	// decide whether they must stop after a disaster recovery.
+	Recovery *recovery.Account `json:",omitempty"`
+	// Departing is true once the server has been asked to leave.
+	Departing bool `json:",omitempty"`
+	// Links is the result for [Inspector.Links]. It is sent only if another server asks for it.
+	Links map[string]bool `json:",omitempty"`
+}
+
+// Inspector reports this server's status, and fetches the status and the cluster ID of other
+// servers.
+type Inspector struct {
+	Members *Members
+	// Node is this server's Raft node. It is nil on a client agent.
+	Node *consensus.Node
+	// Machine is this server's state machine. Trouble returns an error if that state machine is
+	// stuck or has diverged. Both may be nil.
+	Machine *state.Machine
+	Trouble func() error
+	// CutOff reports whether this server's calls to the leader fail, and Reachable is
+	// [rpc.Client.Reachable]. Both may be nil.
+	CutOff    func() bool
+	Reachable func(id string) bool
+	// Now is this server's wall clock. It may be nil.
+	Now func() time.Time
+	// Call sends an RPC to the server with the ID. It is for the methods of package method, not for
+	// queries of the state.
+	Call   func(ctx context.Context, id string, query []byte) ([]byte, error)
+	Logger *slog.Logger
+	// Memory returns this server's memory limit. It may be nil.
+	Memory func() memory.Limit
+	// Recovery returns the value for [ServerStats.Recovery]. It may be nil.
+	Recovery func() *recovery.Account
+	// CallOutside is like Call, but dials the given address, and accepts a server of another
+	// cluster.
+	CallOutside func(ctx context.Context, id, address string, query []byte) ([]byte, error)
+
+	limits sync.Map // the last memory.Limit of each other server, by ID
+}
+
+// MemoryLimits returns the memory limit of this server, and the lowest that a Raft peer has reported.
+func (i *Inspector) MemoryLimits() (own, lowest memory.Limit) {
+	own = i.Memory()
+	lowest = own
+	for _, p := range i.Node.Peers() {
+		if limit, ok := i.limits.Load(p.ID); ok && limit.(memory.Limit).Bytes < lowest.Bytes {
+			lowest = limit.(memory.Limit)
+			if m, ok := i.Members.Server(p.ID); ok {
+				lowest.Source += " of server " + m.Name
+			}
+		}
+	}
+	return own, lowest
+}
+
+// Answer serves a status RPC with this server's [ServerStats]. The body is empty, or is
+// dataRequest, or begins with linksRequest, or is the Raft index at which the caller wants the
+// state hash.
+func (i *Inspector) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+	stats, fromServer := i.own(), r.Forwarded && !r.Client
+	if string(body) == dataRequest && fromServer && i.Machine != nil {
+		stats.Data = i.summarize()
+	}
+	if live, ok := parseLinksRequest(body); ok && fromServer && i.Reachable != nil {
+		stats.Links = i.testLinks(ctx, stats.Voters, live)
+	}
+	if len(body) == 8 {
+		stats.Hash = i.ownHash(ctx, binary.BigEndian.Uint64(body))
+	}
+	return method.SendJSON(send, stats)
+}
+
+// ownHash waits until a Raft index is applied, and returns this server's state hash at that index.
+// It returns nil if the wait fails or the hash is unknown.
+func (i *Inspector) ownHash(ctx context.Context, index uint64) *mvcc.Sum {
+	ctx, cancel := context.WithTimeout(ctx, hashWait)
+	defer cancel()
+	if i.Machine == nil || i.Node.WaitApplied(ctx, index) != nil {
+		return nil
+	}
+	if hash, ok := i.Machine.HashAt(index); ok {
+		return &hash
+	}
+	return nil
+}
+
+// HashAt returns a server's state hash at a Raft index.
+func (i *Inspector) HashAt(ctx context.Context, id string, index uint64) (hash mvcc.Sum, err error) {
+	var stats ServerStats
+	if id == i.Members.ID {
+		stats.Hash = i.ownHash(ctx, index)
+	} else if stats, err = i.fetch(ctx, id, binary.BigEndian.AppendUint64(nil, index)); err != nil {
+		return hash, err
+	}
+	if stats.Hash == nil {
+		return hash, fmt.Errorf("server %s does not know its state hash at index %d", id, index)
+	}
+	return *stats.Hash, nil
+}
+
+// Stats returns the part of a server's status that Autopilot needs.
+func (i *Inspector) Stats(ctx context.Context, id string) (leader.ServerStats, error) {
+	stats, err := i.Status(ctx, id)
+	return stats.ServerStats, err
+}
+
+// Status returns the status of a server, which may be this one.
+func (i *Inspector) Status(ctx context.Context, id string) (ServerStats, error) {
+	if id == i.Members.ID {
+		return i.own(), nil
+	}
+	return i.fetch(ctx, id, nil)
+}
+
+func (i *Inspector) fetch(ctx context.Context, id string, request []byte) (ServerStats, error) {
+	var out ServerStats
+	body, err := i.Call(ctx, id, method.Stats.Request(request))
+	if err != nil {
+		return out, err
+	}
+	if err := json.Unmarshal(body, &out); err != nil {
+		return out, fmt.Errorf("cannot read the status of server %s: %w", id, err)
+	}
+	if out.Memory != nil {
+		i.limits.Store(id, *out.Memory)
+	}
+	return out, nil
+}
+
+// own returns this server's status, without Hash, Data and Links.
+func (i *Inspector) own() ServerStats {
+	stats := i.Node.Stats()
+	out := ServerStats{
+		ServerStats: leader.ServerStats{
+			Commit: stats.CommitIndex, LastIndex: stats.LastLogIndex, LastTerm: stats.LastLogTerm,
+			LastContact: i.Node.LastContact(), Full: i.Node.Full() != nil, Applied: i.Node.Applied(),
+		},
+		Cluster: i.Members.Cluster.Text(), Departing: i.Members.departing.Load(),
+	}
+	if i.Now != nil {
+		out.Now = i.Now().UnixMilli()
+	}
+	if i.Memory != nil {
+		out.Memory = new(i.Memory())
+	}
+	if i.Recovery != nil {
+		out.Recovery = i.Recovery()
+	}
+	if i.Trouble != nil {
+		if err := i.Trouble(); err != nil {
+			out.Trouble = err.Error()
+		}
+	}
+	if nonce, fresh := i.Node.Fresh(); fresh {
+		out.Fresh = nonce
+	}
+	for _, p := range i.Node.Peers() {
+		out.Peers++
+		if p.Voter {
+			out.Voters = append(out.Voters, p.ID)
+		}
+	}
+	if id, ok := i.Node.Leader(); ok {
+		out.Leader = id
+	}
+	out.CutOff = i.CutOff != nil && (i.CutOff() || i.hasFailed(out.Leader))
+	return out
+}

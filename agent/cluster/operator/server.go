@@ -1,0 +1,216 @@
+package operator
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/cluster/leader"
+	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/routing/forward"
+	"github.com/muster-sd/muster/agent/transport/method"
+	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/internal/mvcc"
+)
+
+// Members looks up servers in the gossip pool by ID.
+type Members interface {
+	Server(id string) (gossip.Member, bool)
+	// ServerAddress returns the RPC address of the server with the ID, or id itself if no member
+	// has that ID.
+	ServerAddress(id string) string
+}
+
+// Server executes operator requests on a server. It also monitors the server's disk and links, and
+// repairs its state.
+type Server struct {
+	Replica *replica.Store
+	// Servers sends requests to the other servers.
+	Servers   *forward.Store
+	Members   Members
+	Autopilot *leader.Autopilot
+	// Stats returns the statistics of any server, including this one.
+	Stats func(ctx context.Context, id string) (leader.ServerStats, error)
+	// Links asks another server to test its links to the voters. The result says for each voter's
+	// ID whether the link works. A link whose test was inconclusive has no entry.
+	Links func(ctx context.Context, id string) (map[string]bool, error)
+	// SaveDiverged saves a diverged state to a file by calling write, and returns the file's path.
+	// It overwrites the previous such file. It may be nil.
+	SaveDiverged func(write func(io.Writer) error) (path string, err error)
+	// Remove removes a server from the Raft configuration, unless that would cost the quorum.
+	Remove func(ctx context.Context, id string) error
+	// Outdated returns an error if a running server's release cannot apply the Raft log, for
+	// example after a downgrade. If it is nil, no server counts as outdated.
+	Outdated func(id string) error
+	// Name is the node name, and Version is the Consul API version that the server implements.
+	Name, Version string
+	Started       time.Time
+	Logger        *slog.Logger
+}
+
+// AwaitsVote reports whether this server is not an effective voter yet: it has no Raft state, or
+// its copy of the Raft configuration does not list it as a voter. It returns false for the nil
+// Server of a client agent.
+func (s *Server) AwaitsVote() bool {
+	if s == nil {
+		return false
+	}
+	_, fresh := s.Replica.Node.Fresh()
+	return fresh || !slices.ContainsFunc(s.Replica.Node.Peers(), func(p consensus.Peer) bool { return p.ID == s.Replica.ID && p.Voter })
+}
+
+// operateHere authorizes an operation and executes it on this server. The agent that received the
+// request may not have checked the caller's permissions.
+func (s *Server) operateHere(ctx context.Context, op operation) ([]byte, error) {
+	if err := s.Replica.MayOperate(op.caller.Token, op.method().Kind == method.Change); err != nil {
+		return nil, err
+	}
+	if op.caller.Attempt.Expired() { // the request may have waited too long for an election
+		return nil, mvcc.ErrExpired
+	}
+	var (
+		out any = struct{}{}
+		err error
+	)
+	switch op.Name {
+	case opConfiguration:
+		out = s.raftConfiguration()
+	case opRemove:
+		err = s.removePeer(ctx, op)
+	case opTransfer:
+		err = s.transfer(ctx, op.ID)
+	case opHealth:
+		out = s.autopilotState()
+	default:
+		err = &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the operation %q needs a newer Muster", op.Name)}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(out)
+}
+
+// raftConfiguration returns the servers in the Raft configuration.
+func (s *Server) raftConfiguration() apitype.RaftConfiguration {
+	out := apitype.RaftConfiguration{Servers: []apitype.RaftServer{}, Index: s.Replica.Node.PeersIndex()}
+	last := map[string]uint64{s.Replica.ID: s.Replica.Node.Stats().LastLogIndex}
+	if report := s.Autopilot.Report(); report != nil {
+		for _, other := range report.Servers {
+			if other.ID != s.Replica.ID {
+				last[other.ID] = other.Stats.LastIndex
+			}
+		}
+	}
+	for _, p := range s.Replica.Node.Peers() {
+		shown := apitype.RaftServer{ID: p.ID, Leader: p.Leader, Voter: p.Voter, LastIndex: last[p.ID]}
+		if m, ok := s.Members.Server(p.ID); ok {
+			shown.Node, shown.Address = m.Name, net.JoinHostPort(m.Addr.String(), m.Tags["port"])
+		}
+		out.Servers = append(out.Servers, shown)
+	}
+	return out
+}
+
+// removePeer removes a server from the Raft configuration.
+func (s *Server) removePeer(ctx context.Context, op operation) error {
+	id, what := op.ID, fmt.Sprintf("id %q", op.ID)
+	if op.Address != "" {
+		what = fmt.Sprintf("address %q", op.Address)
+		for _, p := range s.Replica.Node.Peers() {
+			if s.Members.ServerAddress(p.ID) == op.Address {
+				id = p.ID
+			}
+		}
+	}
+	for _, p := range s.Replica.Node.Peers() {
+		if p.ID == id {
+			return replica.Error(s.Remove(ctx, id))
+		}
+	}
+	return &mvcc.Error{Code: mvcc.Unknown, Text: what + " was not found in the Raft configuration"}
+}
+
+// transfer validates and executes a leadership transfer request.
+func (s *Server) transfer(ctx context.Context, id string) error {
+	voters, known := 0, id == ""
+	for _, p := range s.Replica.Node.Peers() {
+		if p.Voter {
+			voters++
+			known = known || p.ID == id
+		}
+	}
+	switch {
+	case !known:
+		return &mvcc.Error{Code: mvcc.Unknown, Text: "Could not find address for server id " + id}
+	case voters < 2:
+		return &mvcc.Error{Code: mvcc.Unknown, Text: "cannot find peer"}
+	}
+	return replica.Error(s.transferLeadership(ctx, id))
+}
+
+// HandOver transfers leadership to the server with the given ID or, if id is empty, to the best
+// candidate. It times out after handOverLimit.
+func (s *Server) HandOver(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, handOverLimit)
+	defer cancel()
+	return s.transferLeadership(ctx, id)
+}
+
+// transferLeadership transfers leadership to the server with the given ID or, if id is empty, to
+// the best candidate. The error names the server that failed to become leader.
+func (s *Server) transferLeadership(ctx context.Context, id string) error {
+	err := s.Replica.Node.TransferLeadership(ctx, id)
+	var failed *consensus.TransferError
+	if errors.As(err, &failed) {
+		return fmt.Errorf("cannot transfer leadership: server %s %w", s.name(failed.ID), failed.Err)
+	}
+	return err
+}
+
+// autopilotState returns Autopilot's view of the servers. A leader that has not polled them yet
+// reports only itself.
+func (s *Server) autopilotState() apitype.AutopilotState {
+	report := s.Autopilot.Report()
+	if report == nil {
+		self, _ := s.Stats(context.Background(), s.Replica.ID) // never fails for this server
+		healthy := !self.Full && self.Trouble == ""
+		report = &leader.Report{Healthy: len(s.Replica.Node.Peers()) == 1 && healthy, Leader: s.Replica.ID, Servers: []leader.ServerHealth{{
+			ID: s.Replica.ID, Name: s.Name, Address: s.Members.ServerAddress(s.Replica.ID), Status: 1, Version: s.Version,
+			Stats: self, Answered: true, Leader: true, Voter: true, Healthy: healthy, Reason: self.Trouble, StableSince: s.Started,
+		}}}
+	}
+	out := apitype.AutopilotState{AutopilotHealth: apitype.AutopilotHealth{
+		Healthy: report.Healthy, FailureTolerance: report.FailureTolerance, Stalled: report.Stalled, Servers: []apitype.ServerHealth{},
+	}, OptimisticFailureTolerance: report.FailureTolerance}
+	view := s.Replica.Machine.View()
+	for _, h := range report.Servers {
+		shown := apitype.ServerHealth{
+			ID: h.ID, Name: h.Name, Address: h.Address, Status: h.Status.String(), Version: h.Version, Leader: h.Leader, Voter: h.Voter,
+			Healthy: h.Healthy, Reason: h.Reason, LastContact: h.Stats.LastContact, LastTerm: h.Stats.LastTerm, LastIndex: h.Stats.LastIndex,
+			StableSince: h.StableSince.UTC().Truncate(time.Second), Meta: map[string]string{},
+		}
+		if n, _ := view.Catalog.Node(&catalog.NodeQuery{Name: h.Name}, nil); n != nil {
+			maps.Copy(shown.Meta, n.Meta)
+		}
+		out.Servers = append(out.Servers, shown)
+	}
+	return out
+}
+
+// name formats a server's name and ID for use in messages.
+func (s *Server) name(id string) string {
+	if m, ok := s.Members.Server(id); ok {
+		return fmt.Sprintf("%q (id %s)", m.Name, id)
+	}
+	return "with ID " + id
+}

@@ -1,0 +1,216 @@
+package witness
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/mvcc"
+)
+
+// testServer is a server with a real [Responder]. Each entry of its log has the term 1, and the
+// server's value of history as its time.
+type testServer struct {
+	*Responder
+	self    gossip.Member
+	history int64
+	started time.Time
+	// leader is the server itself, another server, or nil.
+	leader     atomic.Pointer[testServer]
+	last, term atomic.Uint64
+	down       atomic.Bool
+	old        atomic.Pointer[mvcc.Error] // the response to unknown RPCs, if it runs release 0.16
+	calls      atomic.Int32
+	progressed atomic.Pointer[chan struct{}]
+}
+
+// These are the responses of release 0.16 to an unknown RPC. A client agent gets the second one if
+// verify_server_hostname is enabled.
+var (
+	errUnknownRPC  = &mvcc.Error{Code: mvcc.Invalid, Text: "RPC 0xff needs a newer Muster"}
+	errServersOnly = &mvcc.Error{Code: mvcc.Denied, Text: "this RPC requires a server certificate (verify_server_hostname)"}
+)
+
+func newServer(n byte, cluster string, history int64) *testServer {
+	s := &testServer{self: member(n, gossip.RoleServer, cluster), history: history, started: time.Now().Add(-time.Hour)}
+	zero := func() time.Duration { return 0 }
+	s.Responder = &Responder{
+		Raft: s, Members: s, Cluster: func() string { return cluster }, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		Led: func() time.Duration { return time.Since(s.started) }, Recovered: zero, Arrived: zero,
+		Call: func(ctx context.Context, _ string, query []byte) ([]byte, error) {
+			return s.leader.Load().call(ctx, query)
+		},
+	}
+	s.leader.Store(s)
+	s.term.Store(1)
+	s.last.Store(10)
+	s.progressed.Store(new(make(chan struct{})))
+	return s
+}
+
+func (s *testServer) write() {
+	s.last.Add(1)
+	close(*s.progressed.Swap(new(make(chan struct{}))))
+}
+
+func (s *testServer) call(ctx context.Context, query []byte) (body []byte, err error) {
+	switch s.calls.Add(1); {
+	case s.down.Load():
+		return nil, errors.New("connection refused")
+	case s.old.Load() != nil:
+		return nil, s.old.Load()
+	}
+	err = s.Answer(ctx, nil, query[1:], func(r rpc.Reply) error {
+		body = r.Body
+		return nil
+	})
+	return body, err
+}
+
+func (s *testServer) Leader() (string, bool) {
+	if leader := s.leader.Load(); leader != nil {
+		return leader.self.ID, true
+	}
+	return "", false
+}
+
+func (s *testServer) Leading() bool               { return s.leader.Load() == s }
+func (s *testServer) Term() uint64                { return s.term.Load() }
+func (s *testServer) Applied() uint64             { return s.last.Load() }
+func (s *testServer) Changed() <-chan struct{}    { return nil }
+func (s *testServer) Progressed() <-chan struct{} { return *s.progressed.Load() }
+func (s *testServer) Self() gossip.Member         { return s.self }
+func (s *testServer) Live() int                   { return 2 }
+
+func (s *testServer) Servers() []gossip.Member {
+	return []gossip.Member{s.self, member(99, gossip.RoleServer, "")}
+}
+
+func (s *testServer) Peers() []consensus.Peer {
+	return []consensus.Peer{{ID: s.self.ID, Voter: true}, {ID: s.Servers()[1].ID}}
+}
+
+func (s *testServer) PositionAt(index uint64) consensus.Position {
+	return consensus.Position{Index: index, Term: 1, Appended: s.history}
+}
+
+func (s *testServer) Lacks(p consensus.Position) bool {
+	return p.Index > s.last.Load() || (p.Term != 0 && p != s.PositionAt(p.Index))
+}
+
+// testAgent is a client agent with a real [Witness], and a gossip pool that lists given servers.
+type testAgent struct {
+	*Witness
+	stop func()
+
+	poolMu       sync.Mutex
+	reachable    []*testServer
+	listed       []*testServer
+	excluded     map[netip.AddrPort]bool
+	disconnected int
+}
+
+// newAgent starts an agent whose retry_join names all reachable servers.
+func newAgent(t *testing.T, path string, reachable ...*testServer) *testAgent {
+	a := &testAgent{reachable: reachable, excluded: map[netip.AddrPort]bool{}}
+	a.Witness = Open(Config{
+		Path: path, Pool: agentPool{a}, Moved: func() {}, Now: time.Now, Logger: slog.New(slog.DiscardHandler), JoinInterval: time.Second,
+		CallOutside: func(ctx context.Context, _, address string, query []byte) ([]byte, error) {
+			return reachable[slices.IndexFunc(reachable, func(s *testServer) bool { return s.self.ServerAddress() == address })].call(ctx, query)
+		},
+		Disconnect: func(string) { a.change(func() { a.disconnected++ }) },
+		JoinList: func(context.Context) (all []netip.AddrPort) {
+			for _, s := range reachable {
+				all = append(all, s.self.AddrPort())
+			}
+			return all
+		},
+	})
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { _ = a.Run(ctx) })
+	a.stop = func() {
+		cancel()
+		running.Wait()
+	}
+	t.Cleanup(a.stop)
+	return a
+}
+
+func (a *testAgent) change(edit func()) {
+	a.poolMu.Lock()
+	defer a.poolMu.Unlock()
+	edit()
+}
+
+func (a *testAgent) list(servers ...*testServer) { a.change(func() { a.listed = servers }) }
+
+func (a *testAgent) lists(s *testServer) (listed bool) {
+	a.change(func() { listed = slices.Contains(a.listed, s) })
+	return listed
+}
+
+func (a *testAgent) excludes(s *testServer) (excluded bool) {
+	a.change(func() { excluded = a.excluded[s.self.AddrPort()] })
+	return excluded
+}
+
+// connect opens a connection to a server, and returns a function that asks its guard about a call.
+func (a *testAgent) connect(s *testServer) func(*rpc.QueryRequest) error {
+	guard := a.Guard(s.self.ID, s.self.ServerAddress())
+	return func(r *rpc.QueryRequest) error { return guard(context.Background(), r, s.call) }
+}
+
+// learn gives the agent one statement of a server.
+func (a *testAgent) learn(t *testing.T, s *testServer) {
+	t.Helper()
+	a.list(s)
+	if err := a.compare(t.Context(), a.request(), s.call); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(time.Second)
+}
+
+type agentPool struct{ a *testAgent }
+
+func (p agentPool) Self() gossip.Member      { return member(20, gossip.RoleClient, "") }
+func (p agentPool) Members() []gossip.Member { return append(p.Servers(), p.Self()) }
+func (p agentPool) Live() int                { return 2 }
+
+func (p agentPool) Servers() (out []gossip.Member) {
+	p.a.change(func() {
+		for _, s := range p.a.listed {
+			out = append(out, s.self)
+		}
+	})
+	return out
+}
+
+func (p agentPool) Join(_ context.Context, addresses []string) (n int, _ error) {
+	p.a.change(func() {
+		for _, s := range p.a.reachable {
+			if at := s.self.AddrPort(); slices.Contains(addresses, at.String()) && !p.a.excluded[at] {
+				p.a.listed, n = append(p.a.listed, s), n+1
+			}
+		}
+	})
+	return n, nil
+}
+
+func (p agentPool) Exclude(_ string, at netip.AddrPort) {
+	p.a.change(func() {
+		p.a.excluded[at] = true
+		p.a.listed = slices.DeleteFunc(slices.Clone(p.a.listed), func(s *testServer) bool { return s.self.AddrPort() == at })
+	})
+}
+
+func (p agentPool) Readmit(at netip.AddrPort) { p.a.change(func() { delete(p.a.excluded, at) }) }

@@ -1,0 +1,47 @@
+package doctor
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/transport/rpc"
+)
+
+func TestDialErrorsAreClassifiedByType(t *testing.T) {
+	certificate := &x509.Certificate{Issuer: pkix.Name{CommonName: "Example WAN CA"}}
+	rejected := func(err error) error {
+		return certs.Explain(&tls.CertificateVerificationError{UnverifiedCertificates: []*x509.Certificate{certificate}, Err: err})
+	}
+	for _, c := range []struct {
+		err  error
+		want cause
+	}{
+		{rejected(x509.UnknownAuthorityError{}), untrusted},
+		{rejected(x509.CertificateInvalidError{Cert: certificate, Reason: x509.Expired}), expired},
+		{rejected(x509.HostnameError{Certificate: certificate, Host: "a"}), wrongName},
+		{&rpc.Refusal{Status: rpc.StatusWrongTarget, HaveID: "expired"}, otherServer},
+		{&rpc.Refusal{Status: rpc.StatusTLSOnly}, tlsMismatch},
+		{fmt.Errorf("server certificate-1: %w", syscall.ECONNREFUSED), noListener},
+		{&rpc.Refusal{Status: rpc.StatusTooMany}, tooMany},
+		{fmt.Errorf("server expired-1: %w", certs.Explain(errors.New("remote error: tls: unknown certificate authority"))), untrusted},
+		{errors.New("connection refused"), noListener},
+	} {
+		if got := (Link{RPC: c.err.Error(), Dial: dialFaultOf(c.err)}).rpcCause(); got != c.want {
+			t.Errorf("%v: got %q, want %q", c.err, got.text, c.want.text)
+		}
+	}
+}
+
+func TestNamesInSettingsAreNotSearched(t *testing.T) {
+	for text, want := range map[string]bool{"http://127.example.com:2379": false, "http://[::1]:2379": true, "http://localhost:2379": true} {
+		if isLocalURL(text) != want {
+			t.Errorf("%s: want local = %t", text, want)
+		}
+	}
+}

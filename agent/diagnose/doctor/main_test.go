@@ -1,0 +1,12 @@
+package doctor
+
+import (
+	"testing"
+
+	"github.com/muster-sd/muster/internal/testenv"
+)
+
+func TestMain(m *testing.M) {
+	testenv.Isolate()
+	m.Run()
+}

@@ -1,0 +1,12 @@
+package wan
+
+import (
+	"os"
+	"testing"
+
+	"github.com/muster-sd/muster/internal/testenv"
+)
+
+func TestMain(m *testing.M) {
+	os.Exit(testenv.Run(m))
+}

@@ -1,5 +1,0 @@
-//go:build !linux
-
-package segment
-
-func setLimit(uintptr) {}

@@ -1,0 +1,202 @@
+// The KV tree and editor. All writes use check-and-set.
+
+import { change, name as escape, read } from '../parts/agent.js';
+import { useDraft, useDrafts } from '../parts/drafts.js';
+import { html, useEffect, useMemo, useRef, useState } from '../parts/html.js';
+import { asOf, moment, useLive, useRead } from '../parts/live.js';
+import { ChangedLines, History } from './past.js';
+import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, none, useWork } from '../parts/parts.js';
+import { useDenied } from '../parts/rights.js';
+import { go, link, urlFilter } from '../parts/route.js';
+import { Source, SourceEditor } from '../parts/source.js';
+import { asText, dump, fromBase64, jsonWarning, lineEnd, yamlWarning } from '../parts/value.js';
+import { bytes as size, count } from '../parts/words.js';
+
+const shownText = 64 << 10;
+const shownBytes = 512;
+
+// parentsOf returns the parent prefixes of a key.
+const parentsOf = (key) => [...key.replace(/\/$/, '').matchAll(/\//g)].map((m) => key.slice(0, m.index + 1));
+
+// useTree returns the rows of the key tree, including the contents of expanded folders. Any KV
+// write advances the index of the blocking query on the root, which reloads the expanded folders
+// too.
+function useTree(opened) {
+  const root = useLive('/v1/kv/?keys&separator=/');
+  const version = useMemo(() => ({}), [opened, root.value]);
+  const { value: folders = {} } = useRead('folders', version, async (signal) => ({
+    value: Object.fromEntries(await Promise.all([...opened].map(async (prefix) => [prefix, (await read(asOf(`/v1/kv/${escape(prefix)}?keys&separator=/&stale`), { signal })).value || []]))),
+  }));
+  const rows = [];
+  const add = (names, level, prefix) => names.filter((n) => n !== prefix).forEach((key) => {
+    const folder = key.endsWith('/');
+    const open = folder && opened.has(key);
+    rows.push({ key, level, folder, open, text: key.slice(prefix.length) });
+    if (open) add(folders[key] || [], level + 1, key);
+  });
+  add(root.value || [], 1, '');
+  return [rows, root];
+}
+
+export function Keys({ name, query, selector }) {
+  const [search, find] = urlFilter();
+  const isDraft = useDrafts();
+  const [opened, open] = useState(new Set(parentsOf(name)));
+  const [tree, root] = useTree(opened);
+  useEffect(() => open((old) => new Set([...old, ...parentsOf(name)])), [name]);
+  const searching = search.trim().length > 1;
+  const all = useRead(searching && '/v1/kv/?keys&stale', root.value).value;
+  const found = useMemo(() => searching && all !== undefined && (all || []).filter((key) => matches(search, key)).map((key) => ({ key, level: 1, text: key })), [all, search, searching]);
+  const toggle = (row, on = !row.open) => {
+    const next = new Set(opened);
+    if (on) next.add(row.key);
+    else next.delete(row.key);
+    open(next);
+  };
+  const onKey = (event, row, move) => {
+    if (!row || !['ArrowRight', 'ArrowLeft'].includes(event.key)) return;
+    event.preventDefault();
+    if (row.folder && row.open === (event.key === 'ArrowLeft')) toggle(row);
+    else if (event.key === 'ArrowLeft') move(tree.findIndex((r) => r.key === parentsOf(row.key).at(-1)));
+  };
+  const rows = found || tree;
+  const list = html`${selector}
+    <${Search} value=${search} onInput=${find} label="Search all keys" />
+    <div class="bar"><span class="quiet">${found ? count(found.length, 'key') : ''}</span><a class="button" href=${link('keys', name.endsWith('/') ? name : parentsOf(name).at(-1) || '', { new: '' })}>New key</a></div>
+    <${Rows} tree rows=${rows} current=${name} label="Keys" href=${(r) => link('keys', r.key)} onKey=${onKey}
+      attributes=${(r) => ({ 'aria-level': r.level, 'aria-expanded': r.folder ? String(r.open) : null, ...(r.folder && { onClick: () => toggle(r) }) })}
+      draw=${(r) => html`<span class=${`name ${r.folder ? 'folder' : ''} ${r.open ? 'unfolded' : ''}`} style=${{ paddingLeft: `${(r.level - 1) * 16}px` }}>${r.text || '(empty)'}</span>${isDraft(`keys/${r.key}`) && html`<b class="tally">unsaved</b>`}`} />
+    ${root.value && !rows.length && html`<p class="empty">${found ? 'No matching keys.' : none('keys', root)}</p>`}
+    <${Problem} error=${root.error} />`;
+  const isNew = query.has('new');
+  return html`<${Split} open=${name || isNew} list=${list}>
+    ${isNew ? html`<${NewKey} below=${name} />` : name ? html`<${Key} key=${name} name=${name} />` : html`<p class="empty">Select a key to see its value.</p>`}<//>`;
+}
+
+// flagsOf extracts the flags as a string, because JSON.parse would round a 64-bit integer.
+const flagsOf = (text) => text.match(/"Flags":\s*(\d+)/)?.[1] || '0';
+
+function Key({ name }) {
+  const path = `/v1/kv/${escape(name)}`;
+  const live = useLive(path);
+  const ttl = useRead(live.value && !moment.at && `${path}?stale`, live.index).headers?.get('X-Muster-Ttl'); // the stream omits the TTL
+  const denied = useDenied('key', name);
+  const isDraft = useDrafts();
+  const [editing, edit] = useState(isDraft(`keys/${name}`));
+  const entry = live.value?.[0];
+  const head = (more) => html`<${Head} view="keys" kind="Key" name=${name}>${more}<//><${Problem} error=${live.error} />`;
+  if (live.value === undefined) return head();
+  const flags = flagsOf(live.text);
+  if (editing && !moment.at) return html`${head()}<${Editor} name=${name} entry=${entry} flags=${flags} ttl=${ttl} onEnd=${() => edit(false)} />`;
+  if (!entry) return html`${head(html`<p class="quiet">${name.endsWith('/') ? 'This prefix has no value of its own.' : 'This key does not exist.'}</p>`)}<${History} name=${name} denied=${denied} />`;
+  const value = fromBase64(entry.Value);
+  const text = asText(value);
+  const remove = async () => {
+    if (!await confirm({ title: `Delete ${name}?`, text: ['The key will be deleted unless it has been modified in the meantime. Watchers will be notified.'], button: 'Delete' })) return;
+    if (!await change('DELETE', `${path}?cas=${entry.ModifyIndex}`)) await confirm({ title: 'Not deleted', text: ['The key was modified. Review its current value and try again.'], button: 'OK' });
+  };
+  const fixed = moment.at ? 'Historical values are read-only.' : denied;
+  const why = fixed || (text === null ? 'Binary values cannot be edited here.' : lineEnd(text) === null ? 'This value cannot be edited here, because the editor would not preserve its line endings.' : '');
+  return html`${head(html`<div class="buttons">
+      <button type="button" disabled=${why !== ''} onClick=${() => edit(true)}>Edit</button>
+      <${Download} name=${name} value=${value} />
+      <button type="button" disabled=${fixed !== ''} onClick=${remove}>Delete</button>
+    </div>${why && html`<p class="quiet">${why}</p>`}`)}
+    <${Value} bytes=${value} text=${text} />
+    <${Facts} of=${[['Size', size(value.length)], ['Flags', flags !== '0' && flags], ['Modify index', entry.ModifyIndex], ['Create index', entry.CreateIndex],
+    ['Locked by', entry.Session && html`<a href=${link('sessions', entry.Session)}>${entry.Session}</a>`],
+    ['TTL', ttl && `${ttl} s remaining`]]} />
+    ${!moment.at && html`<${History} name=${name} entry=${entry} denied=${denied} />`}`;
+}
+
+// Value renders a value as text or as a hex dump.
+export function Value({ bytes, text }) {
+  const [whole, all] = useState(false);
+  if (bytes.length === 0) return html`<p class="quiet">The value is empty.</p>`;
+  const cut = !whole && bytes.length > (text === null ? shownBytes : shownText);
+  const shown = text === null ? dump(whole ? bytes : bytes.subarray(0, shownBytes)) : whole ? text : text.slice(0, shownText);
+  return html`${text === null ? html`<pre class="value" tabindex="0" aria-label="Value">${shown}</pre>` : html`<${Source} text=${shown} />`}
+    ${cut && html`<p class="quiet">Truncated; the full value is ${size(bytes.length)}. <button type="button" onClick=${() => all(true)}>Show all</button></p>`}`;
+}
+
+// StoredValue renders a read-only value from the API.
+export function StoredValue({ name, base64 }) {
+  const value = fromBase64(base64);
+  return html`<${Value} bytes=${value} text=${asText(value)} />${value.length > 0 && html`<div class="buttons"><${Download} name=${name} value=${value} /></div>`}`;
+}
+
+function Download({ name, value }) {
+  const save = () => {
+    const address = URL.createObjectURL(new Blob([value]));
+    const a = document.createElement('a');
+    a.href = address;
+    a.download = name.split('/').at(-1) || 'value';
+    a.click();
+    setTimeout(() => URL.revokeObjectURL(address), 10_000);
+  };
+  return html`<button type="button" onClick=${save}>Download</button>`;
+}
+
+// Editor saves a value only if the key has not changed since editing began.
+function Editor({ name, entry, flags, ttl, onEnd }) {
+  const field = useRef();
+  const [draft, write, forget, giveUp] = useDraft(`keys/${name}`, { index: entry?.ModifyIndex, ...textOf(entry) });
+  const [run, busy, error] = useWork();
+  useEffect(() => {
+    const page = field.current.closest('.detail');
+    field.current.focus();
+    return () => queueMicrotask(() => document.activeElement === document.body && page.querySelector('h1')?.focus());
+  }, []);
+  const index = entry?.ModifyIndex || 0;
+  const changed = !busy && index !== draft.index;
+  const save = async (event) => {
+    event.preventDefault();
+    const bytes = new TextEncoder().encode(draft.text.replaceAll('\n', draft.end));
+    const [json, yaml] = [jsonWarning, yamlWarning].map((warning) => warning(fromBase64(entry?.Value), bytes));
+    const detail = html`<${ChangedLines} before=${textOf(entry).text} after=${draft.text} />`;
+    const text = [...json, ...yaml];
+    if (text.length > 0 && !await confirm({ title: `Save invalid ${json.length > 0 ? 'JSON' : 'YAML'}?`, text, detail, button: 'Save anyway' })) return;
+    run(async () => {
+      if (!await change('PUT', `/v1/kv/${escape(name)}?cas=${draft.index}&flags=${flags}`, bytes)) throw new Error('Not saved: the key was modified while you were editing it.');
+      forget();
+      onEnd();
+    });
+  };
+  return html`<form class="editor" onSubmit=${save}>
+    ${changed && html`<div class="problem" role="alert">
+      <p>${entry ? 'This key was modified while you were editing it. Its current value is:' : 'This key was deleted while you were editing it.'}</p>
+      ${entry && html`<${Value} bytes=${fromBase64(entry.Value)} text=${asText(fromBase64(entry.Value))} />`}
+      <button type="button" onClick=${() => write({ index })}>Keep my version</button>
+    </div>`}
+    <${SourceEditor} field=${field} readonly=${busy} text=${draft.text} onInput=${(text) => write({ text })} />
+    ${ttl && html`<p class="quiet">This key has a TTL. Saving removes the TTL.</p>`}
+    <${Problem} error=${error} />
+    <div class="buttons"><button class="primary" disabled=${busy || changed}>Save</button><button type="button" onClick=${async () => await giveUp() && onEnd()}>Cancel</button></div>
+  </form>`;
+}
+
+// textOf normalizes a value's line endings for a textarea, and records the original ending.
+function textOf(entry) {
+  const text = asText(fromBase64(entry?.Value)) || '';
+  return { text: text.replaceAll('\r\n', '\n'), end: lineEnd(text) };
+}
+
+function NewKey({ below }) {
+  const [{ key, value }, write, forget, giveUp] = useDraft('new key', { key: below, value: '' });
+  const [run, busy, error] = useWork();
+  const save = (event) => {
+    event.preventDefault();
+    run(async () => {
+      if (!await change('PUT', `/v1/kv/${escape(key)}?cas=0`, new TextEncoder().encode(value))) throw new Error(`The key ${key} already exists.`);
+      forget();
+      go(link('keys', key));
+    });
+  };
+  return html`<header class="head"><a class="back" href=${link('keys')}>All keys</a><h1>New key</h1></header>
+    <form class="editor" onSubmit=${save}>
+      <label>Name <input required value=${key} spellcheck=${false} onInput=${(e) => write({ key: e.target.value })} /></label>
+      <${SourceEditor} readonly=${busy} text=${value} onInput=${(text) => write({ value: text })} />
+      <${Problem} error=${error} />
+      <div class="buttons"><button class="primary" disabled=${busy}>Create</button><button type="button" onClick=${async () => await giveUp() && go(link('keys', below))}>Cancel</button></div>
+    </form>`;
+}

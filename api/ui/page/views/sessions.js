@@ -1,0 +1,60 @@
+// Sessions and the keys that they hold.
+
+import { change } from '../parts/agent.js';
+import { html } from '../parts/html.js';
+import { useLive } from '../parts/live.js';
+import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, missing, none, useWork } from '../parts/parts.js';
+import { useDenied } from '../parts/rights.js';
+import { go, link, urlFilter } from '../parts/route.js';
+import { Since, count } from '../parts/words.js';
+
+export function Sessions({ name }) {
+  const [search, find] = urlFilter();
+  const sessions = useLive('/v1/session/list');
+  const locks = useLive('/v1/session/locks');
+  const held = (id) => (locks.value || []).filter((l) => l.Session === id);
+  const rows = (sessions.value || []).map((s) => ({ ...s, key: s.ID, locks: held(s.ID) }))
+    .sort((a, b) => b.locks.length - a.locks.length || (a.Name || a.ID).localeCompare(b.Name || b.ID));
+  const shown = rows.filter((r) => matches(search, r.Name, r.ID, r.Node, ...r.locks.map((l) => l.Key)));
+  const chosen = rows.find((r) => r.ID === name);
+  const list = html`
+    <${Search} value=${search} onInput=${find} label="Filter by name, node or key" />
+    <${Rows} rows=${shown} current=${name} label="Sessions" href=${(r) => link('sessions', r.ID)} draw=${(r) => html`
+      <span class="name">${r.Name || r.ID}</span><span class="tags">${r.Node}</span><span class="tally">${r.locks.length ? count(r.locks.length, 'lock') : ''}</span>`} />
+    ${sessions.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching sessions.' : none('sessions', sessions)}</p>`}
+    <${Problem} error=${sessions.error || locks.error} />`;
+  return html`<${Split} open=${name} list=${list}>
+    ${name ? sessions.value && html`<${Session} key=${name} name=${name} session=${chosen} />` : html`
+      <header class="head"><h1>${count((locks.value || []).length, 'lock')}</h1><p class="quiet">A lock is a key held by a session.</p></header>
+      <${Locks} locks=${locks.value || []} sessions=${rows} />`}<//>`;
+}
+
+const Locks = ({ locks, sessions }) => html`<ul class="instances">${locks.map((l) => {
+  const holder = sessions?.find((s) => s.ID === l.Session);
+  return html`<li key=${l.Key} class="lock"><a href=${link('keys', l.Key)}>${l.Key}</a>
+    ${holder && html`<span class="quiet"> held by <a href=${link('sessions', l.Session)}>${holder.Name || l.Session}</a> on ${holder.Node}</span>`}
+    <span class="quiet">${l.Since && html` <${Since} time=${l.Since} />`}, fencing token ${l.Fence}</span></li>`;
+})}</ul>`;
+
+function Session({ name, session: s }) {
+  const [run, busy, error] = useWork();
+  const denied = useDenied(s && 'session', s?.Node);
+  if (!s) return html`<${Head} view="sessions" kind="Session" name=${name}><p class="quiet">${missing('session', 'Session not found. It may have expired or been destroyed.')}</p><//>`;
+  const what = s.Behavior === 'delete' ? 'deleted' : 'released';
+  const end = async () => {
+    const text = [s.locks.length ? `${count(s.locks.length, 'key')} will be ${what}: ${s.locks.slice(0, 10).map((l) => l.Key).join(', ')}${s.locks.length > 10 ? ', …' : ''}` : 'The session holds no locks.',
+      'Its client is not notified directly, and may act as the lock holder until it next checks.'];
+    if (await confirm({ title: `Destroy session ${s.Name || s.ID}?`, text, button: 'Destroy session' })) {
+      run(async () => {
+        await change('PUT', `/v1/session/destroy/${s.ID}`);
+        go(link('sessions'));
+      });
+    }
+  };
+  return html`<${Head} view="sessions" kind="Session" name=${s.Name || s.ID}>${denied ? html`<p class="quiet">${denied}</p>` : html`<div class="buttons"><button type="button" disabled=${busy} onClick=${end}>Destroy session</button></div>`}<//>
+    <${Problem} error=${error} />
+    <${Facts} of=${[['ID', html`<code>${s.ID}</code>`], ['Node', html`<a href=${link('nodes', s.Node)}>${s.Node}</a>`],
+    ['TTL', s.TTL || 'none'], ['On invalidation', `locked keys are ${what}`],
+    ['Lock delay', `${s.LockDelay / 1e9} s`], ['Checks', [...(s.NodeChecks || []), ...(s.ServiceChecks || []).map((c) => c.ID)].join(', ')]]} />
+    <h2>${count(s.locks.length, 'lock')}</h2><${Locks} locks=${s.locks} />`;
+}

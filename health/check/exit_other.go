@@ -1,6 +1,0 @@
-//go:build !linux
-
-package check
-
-// awaitExit does nothing on this system, so each running command occupies a thread.
-func awaitExit(int) {}
