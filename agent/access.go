@@ -30,7 +30,7 @@ import (
 type accessControl struct {
 	config  *config.Config
 	tokens  *tokens.Tokens
-	rights  *enforce.Rights
+	rights  *enforce.Enforcer
 	dataDir string // empty if the agent has no data directory
 	now     func() time.Time
 	logger  *slog.Logger
@@ -76,11 +76,11 @@ func (a *accessControl) guard(c replica.Config) replica.Config {
 	if a.rights == nil {
 		return c
 	}
-	if c.Rights == nil {
-		c.Rights = a.rights
+	if c.Enforcer == nil {
+		c.Enforcer = a.rights
 	}
 	c.Accessor = func(v *state.View, token string) string {
-		if caller, err := a.rights.Asker(v, token); err == nil {
+		if caller, err := a.rights.Authorizer(v, token); err == nil {
 			return caller.Accessor
 		}
 		return ""

@@ -118,7 +118,7 @@ func testStoreWithoutHTTP(t *testing.T) {
 		if _, err := s.Apply(ctx, mvcc.WriteOptions{Token: token}, &kv.Set{Key: "other"}); mvcc.CodeOf(err) != mvcc.Denied {
 			t.Errorf("%s: write outside the policy: %v", a.Name, err)
 		}
-		if caller, err := s.Access().Asker(ctx, token); err != nil || caller.Check(acl.Key, key, acl.Write) != nil {
+		if caller, err := s.Access().Authorizer(ctx, token); err != nil || caller.Check(acl.Key, key, acl.Write) != nil {
 			t.Errorf("%s: the token does not resolve to its policy: %v", a.Name, err)
 		}
 	}

@@ -49,7 +49,7 @@ func BenchmarkCatalogSize(b *testing.B) {
 	}
 }
 
-func dialOperation(a *agenttest.Agent, requests []string) func() (asker, error) {
+func dialOperation(a *agenttest.Agent, requests []string) func() (authorizer, error) {
 	fields := strings.Fields(requests[0])
 	if qtype, ok := dns.StringToType[fields[0]]; ok {
 		query, _ := new(dns.Msg).SetQuestion(fields[1], qtype).Pack()

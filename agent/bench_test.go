@@ -81,18 +81,18 @@ func measure(b *testing.B, n int, run func(n int)) cost {
 	return cost{float64(wall) / each, float64(spent) / each, float64(after.Mallocs-before.Mallocs) / each}
 }
 
-// asker is a benchmark client that sends one request after another on its own connection.
-type asker interface {
+// authorizer is a benchmark client that sends one request after another on its own connection.
+type authorizer interface {
 	ask(serial uint64) error
 	io.Closer
 }
 
 // clients connects count clients, and returns a function that makes them send n requests in total.
 // Every call of that function reuses the same connections.
-func clients(b *testing.B, count int, dial func() (asker, error)) func(n int) {
+func clients(b *testing.B, count int, dial func() (authorizer, error)) func(n int) {
 	b.Helper()
 	var serial atomic.Uint64
-	all := make([]asker, count)
+	all := make([]authorizer, count)
 	for i := range all {
 		c, err := dial()
 		if err != nil {
@@ -127,8 +127,8 @@ type lean struct {
 	request func(out []byte, serial uint64) []byte
 }
 
-func dialHTTP(address string, request func(out []byte, serial uint64) []byte) func() (asker, error) {
-	return func() (asker, error) {
+func dialHTTP(address string, request func(out []byte, serial uint64) []byte) func() (authorizer, error) {
+	return func() (authorizer, error) {
 		c, err := net.Dial("tcp", address)
 		if err != nil {
 			return nil, err
@@ -256,13 +256,13 @@ type questioner struct {
 	answers      uint16
 }
 
-func dialDNS(address string, query []byte) func() (asker, error) {
+func dialDNS(address string, query []byte) func() (authorizer, error) {
 	return dialDNSFor(address, query, 3)
 }
 
 // dialDNSFor is dialDNS for a query with any number of answers.
-func dialDNSFor(address string, query []byte, answers uint16) func() (asker, error) {
-	return func() (asker, error) {
+func dialDNSFor(address string, query []byte, answers uint16) func() (authorizer, error) {
+	return func() (authorizer, error) {
 		c, err := net.Dial("udp", address)
 		if err != nil {
 			return nil, err

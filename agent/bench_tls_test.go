@@ -20,7 +20,7 @@ func BenchmarkGetByTLS(b *testing.B) {
 	a.Put(b, "/v1/kv/bench", "value")
 	register(b, a, "web", 3)
 	for name, target := range map[string]string{"key": "/v1/kv/bench", "health-3": "/v1/health/service/web?passing"} {
-		secure := func() (asker, error) {
+		secure := func() (authorizer, error) {
 			c, err := tls.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port), &tls.Config{InsecureSkipVerify: true})
 			if err != nil {
 				return nil, err

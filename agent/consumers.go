@@ -19,7 +19,7 @@ func newConsumers(p *process, g *gossipLayer, calls *callLayer, local *replica.S
 	var identify consumers.Identify
 	if access := st.Access(); access != nil {
 		identify = func(ctx context.Context, token, service string) (accessor string, denied bool) {
-			client, err := access.Asker(ctx, token)
+			client, err := access.Authorizer(ctx, token)
 			if err != nil {
 				return "", mvcc.CodeOf(err) == mvcc.Denied
 			}

@@ -18,7 +18,7 @@ import (
 )
 
 // serveEtcd sets up the etcd front end of a server. It does nothing if the etcd port is disabled.
-func serveEtcd(p protocol, local *replica.Store, archives *snapshots.Archiver) {
+func serveEtcd(p protocol, local *replica.Store, archives *snapshots.Manager) {
 	c, port := p.config, p.port
 	if len(port.listeners) == 0 {
 		return
@@ -41,7 +41,7 @@ func serveEtcd(p protocol, local *replica.Store, archives *snapshots.Archiver) {
 type etcdBackend struct {
 	*store.Store
 	node     *consensus.Node
-	archives *snapshots.Archiver
+	archives *snapshots.Manager
 	servers  func() []protocolServer
 }
 

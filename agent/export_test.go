@@ -69,7 +69,7 @@ func (a *Agent) SilentFor() time.Duration { return operator.SilentFor }
 // update that was still pending could overwrite a change that the test makes next.
 func (a *Agent) settledTags() map[string]string {
 	a.cluster.AnnounceSync()
-	a.cluster.Tell()
+	a.cluster.Announce()
 	return maps.Clone(a.pool.Self().Tags)
 }
 

@@ -22,7 +22,7 @@ func connectToPrimary(p *process, access *accessControl, router *remote.Router, 
 	cfg := &secondary.Config{
 		Scope: rights.Scope, Primary: c.PrimaryDatacenter, Token: access.tokens.Replication,
 		ReplicateTokens: c.ACL.ReplicateTokens, DownPolicy: c.ACL.DownPolicy, TokenTTL: c.ACL.TokenTTL,
-		Remote: router, Local: local, Rights: rights, View: local.Machine.View, Propose: l.apply,
+		Remote: router, Local: local, Enforcer: rights, View: local.Machine.View, Propose: l.apply,
 		Caches: p.caches, Now: p.network.now, Logger: p.componentLogger("acl.replication"),
 	}
 	replicator, resolver := secondary.NewReplicator(cfg), secondary.NewResolver(p.cleanups.context("ACL resolver"), cfg)

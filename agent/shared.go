@@ -46,7 +46,7 @@ func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.S
 			if n.access.rights == nil {
 				return true
 			}
-			caller, err := n.access.rights.Asker(g.machine.View(), n.access.tokens.DNS())
+			caller, err := n.access.rights.Authorizer(g.machine.View(), n.access.tokens.DNS())
 			return err == nil && caller.Decide(acl.Node, node, acl.Read).Allowed
 		},
 		CheckOptions: options, FileLimit: config.FileLimit(), MemoryLimit: p.memory.Limit().Bytes, OutputInterval: c.CheckUpdateInterval,

@@ -25,7 +25,7 @@ func serveXDS(p *process, port *clientPort, auth *accessControl, s *store.Store,
 		},
 	}
 	if auth.tokens != nil {
-		c.Resolve = s.Access().Asker
+		c.Resolve = s.Access().Authorizer
 	}
 	server := xds.New(c)
 	port.serve = func(ctx context.Context) error { return server.Serve(ctx, port.listeners) }

@@ -8,14 +8,14 @@ import (
 
 // Access resolves ACL tokens to their permissions. [Deps.Access] is nil if ACLs are disabled.
 type Access interface {
-	// Asker returns the identity and the permissions of the token with the given secret. An empty
+	// Authorizer returns the identity and the permissions of the token with the given secret. An empty
 	// secret selects the anonymous token. If the token does not exist, the error has code
 	// [mvcc.Denied] and the message "ACL not found".
-	Asker(ctx context.Context, token string) (*acl.Asker, error)
-	// AskerOf is like Asker, but resolves the token with the given accessor ID. token is the
-	// caller's own secret, and needs the permission to read tokens. If accessor is empty, AskerOf
+	Authorizer(ctx context.Context, token string) (*acl.Authorizer, error)
+	// AuthorizerOf is like Authorizer, but resolves the token with the given accessor ID. token is the
+	// caller's own secret, and needs the permission to read tokens. If accessor is empty, AuthorizerOf
 	// returns the current permissions of the caller's own token.
-	AskerOf(ctx context.Context, token, accessor string) (*acl.Asker, error)
+	AuthorizerOf(ctx context.Context, token, accessor string) (*acl.Authorizer, error)
 }
 
 // Tokens holds the ACL tokens that the agent itself uses. Clients can replace them through the API.

@@ -61,7 +61,7 @@ func explainAccess(c *call) (any, error) {
 
 // callerToExplain resolves the token that the accessor parameter names, or the request's own token
 // if the parameter is absent. Explaining another token requires acl:read.
-func (c *call) callerToExplain() (*acl.Asker, error) {
+func (c *call) callerToExplain() (*acl.Authorizer, error) {
 	self, err := c.caller()
 	accessor := strings.ToLower(c.value("accessor"))
 	if err != nil || accessor == "" || accessor == self.Accessor {
@@ -70,7 +70,7 @@ func (c *call) callerToExplain() (*acl.Asker, error) {
 	if err := self.Check(acl.ACL, "", acl.Read); err != nil {
 		return nil, err
 	}
-	return c.h.Access.AskerOf(c.r.Context(), c.token(), accessor)
+	return c.h.Access.AuthorizerOf(c.r.Context(), c.token(), accessor)
 }
 
 // authorize checks a list of permissions against the request's token. It returns the same list with

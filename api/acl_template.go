@@ -58,7 +58,7 @@ func previewTemplate(c *call) (any, error) {
 		}
 	}
 	filled := acl.TemplatedPolicy{Template: t.Name, Name: body.Name}
-	if err := filled.Check(); err != nil {
+	if err := filled.Validate(); err != nil {
 		return nil, badRequest("%v", err)
 	}
 	return newPolicy(&acl.Policy{

@@ -176,6 +176,6 @@ func agentMetricsStream(c *call) (any, error) {
 	defer cancel()
 	out := c.stream(ctx, "application/json", acceptsGzip(c.r.Header))
 	defer out.close()
-	c.h.Telemetry.FollowMetrics(ctx, func(m apitype.Metrics) error { return out.object(m) })
+	c.h.Telemetry.WatchMetrics(ctx, func(m apitype.Metrics) error { return out.object(m) })
 	return streamed{}, nil
 }

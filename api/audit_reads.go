@@ -41,7 +41,7 @@ func (c *call) auditWatch(w *watchSet) {
 		return
 	}
 	for i, f := range w.items {
-		if prefix := f.Kind == health.FollowPrefix; (prefix || f.Kind == health.FollowKey) && c.recordsKV(f.Name, prefix) {
+		if prefix := f.Kind == health.WatchPrefix; (prefix || f.Kind == health.WatchKey) && c.recordsKV(f.Name, prefix) {
 			c.audit.Objects = append(c.audit.Objects, w.labels[i])
 		}
 	}

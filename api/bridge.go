@@ -31,7 +31,7 @@ func setBridge(c *call) (any, error) {
 	}
 	d := bridge.Definition{Name: c.rest, Format: bridge.Format(body.Format), Path: body.Path, Token: acl.Secret(body.Token)}
 	d.Host, d.CACert, d.ServiceAccountJWT = body.Host, body.CACert, acl.Secret(strings.TrimSpace(body.ServiceAccountJWT))
-	if err := d.Check(); err != nil {
+	if err := d.Validate(); err != nil {
 		return nil, badRequest("%v", err)
 	}
 	_, err := c.apply(c.datacenter(), &bridge.Set{Definition: d.WithZooKeeperIdentity()})

@@ -207,7 +207,7 @@ func nearOrder[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string
 	if i < 0 {
 		return unchanged, rowOrder{}
 	}
-	return func() []T { return byDistance(list, node, all[i], all) }, rowOrder{index: meta.Index, epoch: meta.Line}
+	return func() []T { return byDistance(list, node, all[i], all) }, rowOrder{index: meta.Index, epoch: meta.Epoch}
 }
 
 // byDistance returns a copy of list that is ordered by the distance of its nodes from origin.

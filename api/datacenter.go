@@ -62,7 +62,7 @@ func (c *call) nearAgent() string {
 // datacenter, and on whether the read may fall back to a stale result.
 func (c *call) reader(o mvcc.ReadOptions) apitype.Reader {
 	switch {
-	case c.route.caching == cacheNone || !c.h.Config.UseCache || !c.has("cached") || o.Past.Asked():
+	case c.route.caching == cacheNone || !c.h.Config.UseCache || !c.has("cached") || o.AsOf.Asked():
 	case !c.isRemote():
 		return c.despiteRateLimit(fallbackReader{c.h.Store, c.control, &c.h.outage})
 	case c.route.caching == cacheRefreshed && c.h.Remote != nil:

@@ -20,7 +20,7 @@ func (c *call) withFallback(from apitype.Reader, o mvcc.ReadOptions) apitype.Rea
 	switch {
 	case !c.fallsBack:
 		return from
-	case c.isRemote() || o.Past.Asked():
+	case c.isRemote() || o.AsOf.Asked():
 		// This is a read from another datacenter or of a past state. Its failure does not show that
 		// the local leader is down, so it must not make other requests skip the leader. Give it its
 		// own record of outages.
@@ -133,7 +133,7 @@ func (r fallbackReader) askLeader(ctx context.Context, o mvcc.ReadOptions, q any
 		// A denial is normally final. The exception is a token whose creation a snapshot restore
 		// has undone, for which meta.Held is positive. Such a token keeps its cached results, so
 		// the read falls back to them.
-		if meta.Held == 0 {
+		if meta.HeldInstances == 0 {
 			return nil, meta, err
 		}
 	case mvcc.Invalid, mvcc.TooLarge, mvcc.NoPath:

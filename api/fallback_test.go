@@ -42,7 +42,7 @@ func (s *outageStore) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any,
 	switch meta.Mode = o.Mode; {
 	case o.Token == "revoked" && o.Mode != mvcc.Stale:
 		return nil, meta, &mvcc.Error{Code: mvcc.Denied}
-	case meta.Held > 0 && o.Mode != mvcc.Stale:
+	case meta.HeldInstances > 0 && o.Mode != mvcc.Stale:
 		return nil, meta, &mvcc.Error{Code: mvcc.Incomplete}
 	case meta.KnownLeader, value != nil && o.Mode == mvcc.Stale && (o.MaxStale == 0 || meta.LastContact <= o.MaxStale):
 		return value, meta, nil
@@ -59,7 +59,7 @@ func TestCachedFallsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, store := newCachingMocks().handler(t), new(outageStore)
 		h.Store = store
-		up, held := mvcc.Meta{KnownLeader: true}, mvcc.Meta{KnownLeader: true, Held: 2}
+		up, held := mvcc.Meta{KnownLeader: true}, mvcc.Meta{KnownLeader: true, HeldInstances: 2}
 		down := mvcc.Meta{Cached: true, LastContact: 90 * time.Second}
 		const web, cached, failed = "health/service/web?cached", "200 0s stale false 90000 HIT 90", "500 7s"
 		for _, step := range []struct {
@@ -153,7 +153,7 @@ func TestDefaultReadsFallBack(t *testing.T) {
 		h := m.handler(t)
 		store := &outageStore{Store: h.Store}
 		h.Store = store
-		up, held := mvcc.Meta{KnownLeader: true}, mvcc.Meta{KnownLeader: true, Held: 2}
+		up, held := mvcc.Meta{KnownLeader: true}, mvcc.Meta{KnownLeader: true, HeldInstances: 2}
 		down, expired := mvcc.Meta{Cached: true, LastContact: time.Minute}, mvcc.Meta{Cached: true, LastContact: 2 * time.Hour}
 		const web, failed = "GET /v1/health/service/web", "500 7s "
 		const register = "PUT /v1/catalog/register\n" + `{"Node": "a", "Address": "192.0.2.1"`

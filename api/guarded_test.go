@@ -30,7 +30,7 @@ import (
 type guarded struct {
 	*mocks
 	*state.Machine
-	rights *enforce.Rights
+	rights *enforce.Enforcer
 	t      testing.TB
 	index  uint64
 	tokens fakeTokens
@@ -126,7 +126,7 @@ func (g *guarded) Apply(_ context.Context, o mvcc.WriteOptions, cmd any) (health
 // Read evaluates a client's query, and applies the ACLs of the client's token.
 func (g *guarded) Read(_ context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	v := g.View()
-	answer, err := v.Answer(q, nil)
+	answer, err := v.Query(q, nil)
 	if err != nil {
 		return nil, mvcc.Meta{}, err
 	}
@@ -135,7 +135,7 @@ func (g *guarded) Read(_ context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if err != nil || cut == nil {
 		return answer.Value, meta, err
 	}
-	meta.Line = g.index
+	meta.Epoch = g.index
 	shown, removed := cut(answer.Value)
 	meta.Filtered = removed
 	return shown, meta, nil
@@ -162,18 +162,18 @@ func (o guardedOperator) Usage(ctx context.Context, r mvcc.ReadOptions, _ bool) 
 	return nil, meta, err
 }
 
-// Asker resolves a token from the state machine, as a server does.
-func (g *guarded) Asker(_ context.Context, token string) (*acl.Asker, error) {
-	return g.View().ACL.Asker(acl.Secret(token), time.Now().UnixNano(), g.rights.Scope)
+// Authorizer resolves a token from the state machine, as a server does.
+func (g *guarded) Authorizer(_ context.Context, token string) (*acl.Authorizer, error) {
+	return g.View().ACL.Authorizer(acl.Secret(token), time.Now().UnixNano(), g.rights.Scope)
 }
 
-// AskerOf resolves the token with the given accessor ID.
-func (g *guarded) AskerOf(ctx context.Context, _, accessor string) (*acl.Asker, error) {
+// AuthorizerOf resolves the token with the given accessor ID.
+func (g *guarded) AuthorizerOf(ctx context.Context, _, accessor string) (*acl.Authorizer, error) {
 	t, _ := g.View().ACL.Token(&acl.TokenQuery{Accessor: accessor}, nil)
 	if t == nil {
 		return nil, &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
 	}
-	return g.Asker(ctx, string(t.Secret))
+	return g.Authorizer(ctx, string(t.Secret))
 }
 
 // fakeTokens are the agent's own tokens by kind.

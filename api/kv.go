@@ -72,8 +72,8 @@ func getKey(c *call) (any, error) {
 	if e == nil {
 		return absent{}, nil
 	}
-	c.setFenceHeader(e.Fence)
-	if !o.Past.Asked() {
+	c.setFenceHeader(e.FencingToken)
+	if !o.AsOf.Asked() {
 		c.setTTLHeader(e)
 	}
 	if c.has("raw") {
@@ -148,7 +148,7 @@ func putKey(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	write.Life, err = c.keyTTL()
+	write.TTL, err = c.keyTTL()
 	if err != nil {
 		return nil, err
 	}
@@ -220,7 +220,7 @@ func (c *call) guardedWrite() (*kv.Write, error) {
 	if err != nil || fence == 0 {
 		return nil, badRequest("Invalid fence %q: it must be a positive number", c.value("fence"))
 	}
-	write.Fence = fence
+	write.FencingToken = fence
 	return write, nil
 }
 
@@ -234,8 +234,8 @@ func (c *call) keyTTL() (time.Duration, error) {
 		return 0, err
 	}
 	ttl, err := time.ParseDuration(c.value("ttl"))
-	if err != nil || ttl < kv.MinLife || ttl > kv.MaxLife {
-		return 0, badRequest("Invalid ttl %q: it must be a duration between %v and %v", c.value("ttl"), kv.MinLife, kv.MaxLife)
+	if err != nil || ttl < kv.MinTTL || ttl > kv.MaxTTL {
+		return 0, badRequest("Invalid ttl %q: it must be a duration between %v and %v", c.value("ttl"), kv.MinTTL, kv.MaxTTL)
 	}
 	return ttl, nil
 }
@@ -244,11 +244,11 @@ func (c *call) keyTTL() (time.Duration, error) {
 // nothing for a key without a TTL. The value is at least 1 as long as the key exists, because a new
 // leader may have restarted the TTL.
 func (c *call) setTTLHeader(e *kv.Entry) {
-	if e.Life == 0 {
+	if e.TTL == 0 {
 		return
 	}
-	left := time.Until(time.UnixMilli(e.BornAt).Add(e.Life))
-	left = min(max(left, time.Second), e.Life) + time.Second - 1
+	left := time.Until(time.UnixMilli(e.TTLStartedAt).Add(e.TTL))
+	left = min(max(left, time.Second), e.TTL) + time.Second - 1
 	c.w.Header()["X-Muster-Ttl"] = []string{strconv.Itoa(int(left / time.Second))}
 }
 

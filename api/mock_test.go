@@ -183,7 +183,7 @@ func (m *mockTelemetry) MetricsHistory() apitype.MetricsHistory {
 }
 func (m *mockTelemetry) Metrics() apitype.Metrics   { return m.metrics() }
 func (m *mockTelemetry) Prometheus() ([]byte, bool) { return m.text() }
-func (m *mockTelemetry) FollowMetrics(ctx context.Context, give func(apitype.Metrics) error) {
+func (m *mockTelemetry) WatchMetrics(ctx context.Context, give func(apitype.Metrics) error) {
 	m.follow(ctx, give)
 }
 func (m *mockTelemetry) Monitor(ctx context.Context, level slog.Level, asJSON bool) (<-chan []byte, error) {

@@ -73,14 +73,14 @@ func healthOverview(c *call) (any, error) {
 	// For a point-in-time read, leave now at zero. The report then describes the time of the last
 	// write in that past state, instead of the present.
 	var now int64
-	if !o.Past.Asked() {
+	if !o.AsOf.Asked() {
 		now = time.Now().UnixMilli()
 	}
 	out := newOverviewResponse(report.At(now))
 	out.Datacenter = cmp.Or(c.datacenter(), c.h.Config.Datacenter)
 	out.KnownLeader, out.LastContactSeconds = meta.KnownLeader, int(meta.LastContact/time.Second)
 	// Without a leader, the catalog still shows failed servers as alive, so count the agents from gossip.
-	if !meta.KnownLeader && !c.isRemote() && !o.Past.Asked() {
+	if !meta.KnownLeader && !c.isRemote() && !o.AsOf.Asked() {
 		out.Servers, out.Clients = c.countMembers(report.Restricted)
 	}
 	held, err := c.heldWhere(func(i apitype.HeldInstance) bool { return i.Service != "" })
@@ -99,7 +99,7 @@ func healthOverview(c *call) (any, error) {
 // result may have any age, unless the request has max_stale. There is no fallback for a request
 // with ?consistent or ?leader, or for a point-in-time read.
 func readDespiteOutage[R any](c *call, from apitype.Reader, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
-	if o.Mode != mvcc.Consistent && !c.has("leader") && !o.Past.Asked() {
+	if o.Mode != mvcc.Consistent && !c.has("leader") && !o.AsOf.Asked() {
 		if !c.has("max_stale") {
 			o.MaxStale = 0
 		}

@@ -15,9 +15,9 @@ type observedAccess struct {
 	before func()
 }
 
-func (a observedAccess) Asker(ctx context.Context, token string) (*acl.Asker, error) {
+func (a observedAccess) Authorizer(ctx context.Context, token string) (*acl.Authorizer, error) {
 	a.before()
-	return a.Access.Asker(ctx, token)
+	return a.Access.Authorizer(ctx, token)
 }
 
 func TestSmallBodyIsReadBeforeTheTokenIsResolved(t *testing.T) {

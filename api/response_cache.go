@@ -45,7 +45,7 @@ type bodyKey struct {
 	// query holds the query parameters that affect the body. It is not fully normalized, so
 	// equivalent requests can have different keys.
 	query string
-	// epoch is the [mvcc.Meta.Line] of the rows, and orderEpoch is that of the coordinates used for
+	// epoch is the [mvcc.Meta.Epoch] of the rows, and orderEpoch is that of the coordinates used for
 	// sorting. Callers whose ACLs show them different rows get different epochs, and so never share
 	// a body.
 	epoch, orderEpoch uint64
@@ -180,7 +180,7 @@ func (h *Handler) writeCacheable(c *call, v orderedCacheable) {
 		h.writeJSON(c, http.StatusOK, v.build())
 		return
 	}
-	key.epoch, key.orderEpoch = v.meta.Line, v.order.epoch
+	key.epoch, key.orderEpoch = v.meta.Epoch, v.order.epoch
 	b := h.bodyOf(key, v.meta.Index, v.order)
 	var fill *cacheFill
 	defer func() {

@@ -26,7 +26,7 @@ func serviceAt(index, line uint64) ([]health.Entry, mvcc.Meta) {
 		Node:    &catalog.Node{Name: "n"},
 		Service: &catalog.Service{ID: "web", Name: "web", Port: int(index + 1000*line)},
 		Checks:  []*health.Check{{ID: "c", Status: health.Warning}},
-	}}, mvcc.Meta{Index: index, Line: line}
+	}}, mvcc.Meta{Index: index, Epoch: line}
 }
 
 func TestEncodedAnswersAreThoseOfTheirIndexAndRequest(t *testing.T) {

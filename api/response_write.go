@@ -104,8 +104,8 @@ func (c *call) setContact(m mvcc.Meta) {
 	if m.Cached {
 		header["Age"] = []string{strconv.Itoa(int(m.LastContact.Seconds()))}
 	}
-	if m.Held > 0 {
-		header["X-Muster-Held"] = []string{strconv.Itoa(m.Held)}
+	if m.HeldInstances > 0 {
+		header["X-Muster-Held"] = []string{strconv.Itoa(m.HeldInstances)}
 	}
 }
 

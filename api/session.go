@@ -230,7 +230,7 @@ func listLocks(c *call) (any, error) {
 	c.setMeta(meta, true)
 	out := make([]lockShape, len(found))
 	for i, l := range found {
-		out[i] = lockShape{Key: l.Key, Session: l.Session, Fence: l.Fence}
+		out[i] = lockShape{Key: l.Key, Session: l.Session, Fence: l.FencingToken}
 		if l.Since != 0 {
 			since := time.UnixMilli(l.Since).UTC()
 			out[i].Since = &since

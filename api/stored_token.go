@@ -15,7 +15,7 @@ func (c *call) warnIfTokenExpires(token, instance, kind, id string) {
 			return // instances on a shared node store no token
 		}
 	}
-	owner, err := c.h.Access.Asker(c.r.Context(), token)
+	owner, err := c.h.Access.Authorizer(c.r.Context(), token)
 	if err != nil || owner.ExpiresAt == 0 {
 		return
 	}

@@ -111,7 +111,7 @@ func (c *call) whileAllowed() (context.Context, context.CancelFunc) {
 // other datacenter, so a failed local lookup does not end the stream.
 func (h *Handler) awaitExpiry(ctx context.Context, token string, remote bool, end func()) {
 	for first := true; first || backoff.Sleep(ctx, reauthorizeInterval); first = false {
-		caller, err := h.Access.Asker(ctx, token)
+		caller, err := h.Access.Authorizer(ctx, token)
 		switch denied := errors.Is(err, &mvcc.Error{Code: mvcc.Denied}); {
 		case errors.Is(err, &mvcc.Error{Code: mvcc.NoLeader}):
 			// Retry if there is no leader, even if the ACL down policy has turned that failure into

@@ -14,16 +14,16 @@ import (
 type lateAccess struct {
 	Access
 	from, expiry time.Time
-	caller       *acl.Asker
+	caller       *acl.Authorizer
 	err          error
 }
 
-func (a lateAccess) Asker(context.Context, string) (*acl.Asker, error) {
+func (a lateAccess) Authorizer(context.Context, string) (*acl.Authorizer, error) {
 	switch now := time.Now(); {
 	case now.Before(a.from):
 		return a.caller, a.err
 	case now.Before(a.expiry):
-		return &acl.Asker{Accessor: "x", ExpiresAt: a.expiry.UnixNano()}, nil
+		return &acl.Authorizer{Accessor: "x", ExpiresAt: a.expiry.UnixNano()}, nil
 	}
 	return nil, &mvcc.Error{Code: mvcc.Denied}
 }
@@ -39,7 +39,7 @@ func TestStreamEndsAtTheExpiryAfterFailedLookups(t *testing.T) {
 		"no failure":                      {lateAccess{}, false, 0, expiry},
 		"an error":                        {lateAccess{err: down}, false, time.Second, expiry},
 		"one denial":                      {lateAccess{err: denied}, false, reauthorizeInterval, expiry},
-		"the down policy allows":          {lateAccess{caller: &acl.Asker{Accessor: acl.AnonymousAccessor}}, false, time.Second, expiry},
+		"the down policy allows":          {lateAccess{caller: &acl.Authorizer{Accessor: acl.AnonymousAccessor}}, false, time.Second, expiry},
 		"errors until after the expiry":   {lateAccess{err: down}, false, 2 * expiry, 2 * expiry},
 		"an error for another datacenter": {lateAccess{err: down}, true, time.Second, expiry},
 		"a token of another datacenter":   {lateAccess{err: denied}, true, never, never},

@@ -50,7 +50,7 @@ func (b *trafficPolicyBody) command(service string) (*health.SetTrafficPolicy, e
 	if b.WeightTag != nil {
 		cmd.Policy.WeightTag, cmd.ClearWeightTag = *b.WeightTag, *b.WeightTag == ""
 	}
-	return cmd, cmd.Policy.Check()
+	return cmd, cmd.Policy.Validate()
 }
 
 func weightRules(field string, bodies []weightRuleBody) ([]health.WeightRule, error) {

@@ -97,13 +97,13 @@ func (e *trafficEdit) applyTo(old health.TrafficPolicy) (*health.TrafficPolicy, 
 	}
 	// Validate the rules before adding them. The validation also limits their number, and thereby
 	// the cost of the loop below.
-	if err := (&health.TrafficPolicy{Service: old.Service, Weights: rules}).Check(); err != nil {
+	if err := (&health.TrafficPolicy{Service: old.Service, Weights: rules}).Validate(); err != nil {
 		return nil, fmt.Errorf("in Set: %w", err)
 	}
 	for _, rule := range rules {
 		next.SetRule(rule)
 	}
-	return next, next.Check()
+	return next, next.Validate()
 }
 
 // registeredEntries returns the entries of the requested service as they were registered, without

@@ -38,12 +38,12 @@ func withBudget(t *testing.T, test func(*testing.T, *guarded)) {
 // the state local, and confirms denials in the state leader.
 type confirming struct{ local, leader *guarded }
 
-func (a confirming) Asker(ctx context.Context, token string) (*acl.Asker, error) {
-	return a.local.Asker(ctx, token)
+func (a confirming) Authorizer(ctx context.Context, token string) (*acl.Authorizer, error) {
+	return a.local.Authorizer(ctx, token)
 }
 
-func (a confirming) AskerOf(ctx context.Context, token, _ string) (*acl.Asker, error) {
-	return a.leader.Asker(ctx, token)
+func (a confirming) AuthorizerOf(ctx context.Context, token, _ string) (*acl.Authorizer, error) {
+	return a.leader.Authorizer(ctx, token)
 }
 
 func TestStalledUploadsStopNoReport(t *testing.T) {
@@ -106,12 +106,12 @@ func TestUploadsAreAuthorizedFirst(t *testing.T) {
 // failingLookups cannot look up any token.
 type failingLookups struct{ code mvcc.Code }
 
-func (a failingLookups) Asker(context.Context, string) (*acl.Asker, error) {
+func (a failingLookups) Authorizer(context.Context, string) (*acl.Authorizer, error) {
 	return nil, &mvcc.Error{Code: a.code, Text: "the lookup failed"}
 }
 
-func (a failingLookups) AskerOf(ctx context.Context, token, _ string) (*acl.Asker, error) {
-	return a.Asker(ctx, token)
+func (a failingLookups) AuthorizerOf(ctx context.Context, token, _ string) (*acl.Authorizer, error) {
+	return a.Authorizer(ctx, token)
 }
 
 func TestServersDecideUploadsIfTheTokenLookupFails(t *testing.T) {

@@ -22,17 +22,17 @@ var watchTypes = []struct {
 	kind      int
 	named     bool
 }{
-	{"health", health.FollowService, true},
-	{"key", health.FollowKey, true},
-	{"prefix", health.FollowPrefix, true},
-	{"services", health.FollowServices, false},
-	{"nodes", health.FollowNodes, false},
+	{"health", health.WatchService, true},
+	{"key", health.WatchKey, true},
+	{"prefix", health.WatchPrefix, true},
+	{"services", health.WatchServices, false},
+	{"nodes", health.WatchNodes, false},
 }
 
 // watchSet holds the watches of one change stream. A watch selects one thing to follow, such as a
 // service or a key.
 type watchSet struct {
-	items   []health.Followed
+	items   []health.Watched
 	labels  []string // for each item, the Watch field of its events
 	options mvcc.ReadOptions
 	// contentParams encodes the request parameters, other than the watches, that affect the content
@@ -47,21 +47,21 @@ type watchSet struct {
 // parseWatches parses the watches of a request. Duplicates count once.
 func (c *call) parseWatches() (*watchSet, error) {
 	w := &watchSet{}
-	kinds, seen := 0, map[health.Followed]bool{}
+	kinds, seen := 0, map[health.Watched]bool{}
 	for _, f := range watchTypes {
 		if !c.has(f.parameter) {
 			continue
 		}
 		kinds++
 		if !f.named {
-			w.add(health.Followed{Kind: f.kind}, f.parameter)
+			w.add(health.Watched{Kind: f.kind}, f.parameter)
 			continue
 		}
 		for _, name := range c.query[f.parameter] {
-			if name == "" && f.kind != health.FollowPrefix {
+			if name == "" && f.kind != health.WatchPrefix {
 				return nil, badRequest("Missing name: %s= requires a value", f.parameter)
 			}
-			if watch := (health.Followed{Kind: f.kind, Name: name}); !seen[watch] {
+			if watch := (health.Watched{Kind: f.kind, Name: name}); !seen[watch] {
 				seen[watch] = true
 				w.add(watch, f.parameter+"="+name)
 			}
@@ -87,7 +87,7 @@ func (c *call) parseWatches() (*watchSet, error) {
 	return w, c.readRows(w, kinds)
 }
 
-func (w *watchSet) add(f health.Followed, label string) {
+func (w *watchSet) add(f health.Watched, label string) {
 	w.items, w.labels = append(w.items, f), append(w.labels, label)
 }
 
@@ -110,12 +110,12 @@ func (c *call) readRows(w *watchSet, kinds int) error {
 		return badRequest("A filter requires watches of a single type, got %d types: %s", kinds, strings.Join(w.labels, ", "))
 	}
 	switch w.items[0].Kind {
-	case health.FollowService:
+	case health.WatchService:
 		w.rows.entry, err = readFilter[serviceEntry](c)
-	case health.FollowNodes:
+	case health.WatchNodes:
 		w.rows.node, err = readFilter[node](c)
-	case health.FollowServices:
-		w.items[0].Kind = health.FollowInstances // the filter applies to instances
+	case health.WatchServices:
+		w.items[0].Kind = health.WatchInstances // the filter applies to instances
 		w.rows.instance, err = readFilter[instance](c)
 	default:
 		return badRequest("A filter applies only to services and nodes; select keys with key= or prefix=")
@@ -214,7 +214,7 @@ func (w *watchSet) resume(c *call, id eventID) (*streamStart, error) {
 // because a lagging server may not have reached the index yet.
 func (w *watchSet) optionsAt(index uint64) mvcc.ReadOptions {
 	o := w.options
-	o.Mode, o.Past.Index = mvcc.Default, index
+	o.Mode, o.AsOf.Index = mvcc.Default, index
 	return o
 }
 

@@ -45,7 +45,7 @@ func (c *call) recordStream(w *watchSet, d *delivery) (done func()) {
 	var ends []func()
 	if l, ok := c.lookup(w.options, consumer.Stream); ok {
 		for _, f := range w.items {
-			if f.Kind == health.FollowService {
+			if f.Kind == health.WatchService {
 				l.Service, l.Tags = f.Name, consumer.JoinTags(c.filterTags)
 				ends = append(ends, c.h.Consumers.Streaming(l, d.version, d.feed.wake))
 			}

@@ -20,17 +20,17 @@ import (
 
 // withoutSlash returns a watch with the leading slash removed from its name. The boolean is true
 // only for a key or prefix watch whose name begins with a slash.
-func withoutSlash(f health.Followed) (health.Followed, bool) {
+func withoutSlash(f health.Watched) (health.Watched, bool) {
 	name, slash := strings.CutPrefix(f.Name, "/")
-	return health.Followed{Kind: f.Kind, Name: name}, slash && (f.Kind == health.FollowKey || f.Kind == health.FollowPrefix)
+	return health.Watched{Kind: f.Kind, Name: name}, slash && (f.Kind == health.WatchKey || f.Kind == health.WatchPrefix)
 }
 
 // addFallbacks prepares the watches whose names have a leading slash. For each, it finds out
 // whether the caller may read the literal name, the name without the slash, or both. The result
 // stays valid for the whole stream, because the stream ends when the token's permissions change.
 func (w *watchSet) addFallbacks(c *call) error {
-	probe := func(f health.Followed) error {
-		_, _, err := c.h.Store.Read(c.r.Context(), w.options, &health.Changes{Of: []health.Followed{f}, Since: math.MaxUint64})
+	probe := func(f health.Watched) error {
+		_, _, err := c.h.Store.Read(c.r.Context(), w.options, &health.Changes{Of: []health.Watched{f}, Since: math.MaxUint64})
 		return err
 	}
 	for i, literal := range w.items {
@@ -133,8 +133,8 @@ func (w *watchSet) mergeSteps(ctx context.Context, store apitype.Reader, i int, 
 }
 
 // countAt returns the number of keys that a watch matched at an index.
-func (w *watchSet) countAt(ctx context.Context, store apitype.Reader, f health.Followed, index uint64) (int, error) {
-	if f.Kind == health.FollowPrefix {
+func (w *watchSet) countAt(ctx context.Context, store apitype.Reader, f health.Watched, index uint64) (int, error) {
+	if f.Kind == health.WatchPrefix {
 		keys, _, err := apitype.Read[[]string](ctx, store, w.optionsAt(index), &kv.Keys{Prefix: f.Name})
 		return len(keys), err
 	}
@@ -143,7 +143,7 @@ func (w *watchSet) countAt(ctx context.Context, store apitype.Reader, f health.F
 }
 
 // rowsAt returns the keys that a watch matched at an index.
-func (w *watchSet) rowsAt(ctx context.Context, store apitype.Reader, f health.Followed, index uint64) (health.Rows, error) {
+func (w *watchSet) rowsAt(ctx context.Context, store apitype.Reader, f health.Watched, index uint64) (health.Rows, error) {
 	value, _, err := store.Read(ctx, w.optionsAt(index), f.Query())
 	return health.RowsOf(value), err
 }

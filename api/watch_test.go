@@ -57,7 +57,7 @@ func TestEventIDs(t *testing.T) {
 // subscriber that lags by more than maxBehind bytes may lose its position.
 func TestSlowReadersBeginAnew(t *testing.T) {
 	h := &Handler{}
-	w := &watchSet{items: []health.Followed{{Kind: health.FollowNodes}}, labels: []string{"nodes"}}
+	w := &watchSet{items: []health.Watched{{Kind: health.WatchNodes}}, labels: []string{"nodes"}}
 	f := &feed{h: h, watches: w, first: newLink(10, nil), comment: time.NewTimer(time.Hour)}
 	f.last = f.first
 	f.ctx, f.end = context.WithCancel(context.Background())
@@ -100,7 +100,7 @@ type lagging struct {
 }
 
 func (s *lagging) Read(_ context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if o.Mode == mvcc.Stale && o.Past.Index > s.index {
+	if o.Mode == mvcc.Stale && o.AsOf.Index > s.index {
 		return nil, here, &mvcc.Error{Code: mvcc.Invalid, Text: "this index is in the future"}
 	}
 	out := &health.Changed{Index: s.index}

@@ -143,7 +143,7 @@ func TestModel(t *testing.T) {
 func runModel(t *testing.T, r *rand.Rand, steps int) {
 	table, model := catalog.NewTable(), naive{map[string]catalog.Node{}, map[string]catalog.Service{}}
 	last := map[string]uint64{}
-	var sum mvcc.Sum
+	var sum mvcc.Hash
 	var index uint64
 	for range steps {
 		index += 1 + uint64(r.IntN(3))
@@ -312,10 +312,10 @@ func checkIDs(t *testing.T, tx *catalog.Txn, n naive) {
 // checkReplay rebuilds the table twice: from all its rows, as a snapshot restore does, and from the
 // changed rows, as a point-in-time read does. It compares the rows, the data derived from them, and
 // the checksum with the original.
-func checkReplay(t *testing.T, before, table catalog.Table, j *mvcc.Journal, sum mvcc.Sum) {
+func checkReplay(t *testing.T, before, table catalog.Table, j *mvcc.Journal, sum mvcc.Hash) {
 	t.Helper()
 	restored := catalog.NewTable().Txn(newJournal(), 0)
-	var recount mvcc.Sum
+	var recount mvcc.Hash
 	for _, row := range rowsOf(table) {
 		recount = recount.Add(mvcc.HashRow(encode(nil, row)))
 		restored.Load(nil, row)

@@ -48,7 +48,7 @@ func TestAnswersDuringOutages(t *testing.T) {
 	}{
 		{outageLookup{service: mvcc.Meta{LastContact: time.Second}}, "web", "A", 1, ""},
 		{outageLookup{service: mvcc.Meta{LastContact: time.Minute}}, "web", "A", 1, "no leader"},
-		{outageLookup{service: mvcc.Meta{Held: 1}}, "web", "SRV", 1, "held"},
+		{outageLookup{service: mvcc.Meta{HeldInstances: 1}}, "web", "SRV", 1, "held"},
 		{outageLookup{service: cached}, "web", "A", 1, "cached"},
 		{outageLookup{node: cached}, "alias", "A", 2, "cached"},
 		{outageLookup{cached, cached}, "alias", "A", 2, "cached"},

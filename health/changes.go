@@ -14,8 +14,8 @@ import (
 // If the server's history of changes does not reach back to Since, the error has the code
 // [mvcc.Compacted].
 type Changes struct {
-	Of    []Followed `codec:"Of"`
-	Since uint64     `codec:"Since"`
+	Of    []Watched `codec:"Of"`
+	Since uint64    `codec:"Since"`
 	// Sight is the fingerprint of the cluster and of the caller's permissions that the previous
 	// result returned in [Changed.Sight]. The query is rejected if either has changed since then.
 	// An empty Sight disables this test.
@@ -33,35 +33,35 @@ func (q *Changes) From(index uint64) *Changes {
 // The kinds of query that a change stream can watch. The numbers are sent between agents, so they
 // must not change.
 const (
-	FollowService   = 1 // the instances of the service Name, with their checks
-	FollowKey       = 2 // the key Name
-	FollowPrefix    = 3 // the keys that begin with Name
-	FollowServices  = 4 // the names of all services with their tags
-	FollowNodes     = 5 // all nodes
-	FollowInstances = 6 // the instances of all services
+	WatchService   = 1 // the instances of the service Name, with their checks
+	WatchKey       = 2 // the key Name
+	WatchPrefix    = 3 // the keys that begin with Name
+	WatchServices  = 4 // the names of all services with their tags
+	WatchNodes     = 5 // all nodes
+	WatchInstances = 6 // the instances of all services
 )
 
-// Followed identifies a query whose result a change stream watches. Kind is one of the Follow
+// Watched identifies a query whose result a change stream watches. Kind is one of the Watch
 // constants.
-type Followed struct {
+type Watched struct {
 	Kind int    `codec:"Kind"`
 	Name string `codec:"Name"`
 }
 
 // Query returns the ordinary read query that f stands for, or nil if f.Kind is unknown.
-func (f Followed) Query() any {
+func (f Watched) Query() any {
 	switch f.Kind {
-	case FollowService:
+	case WatchService:
 		return &ServiceQuery{Service: f.Name}
-	case FollowKey:
+	case WatchKey:
 		return &kv.Get{Key: f.Name}
-	case FollowPrefix:
+	case WatchPrefix:
 		return &kv.List{Prefix: f.Name}
-	case FollowServices:
+	case WatchServices:
 		return &catalog.Services{}
-	case FollowNodes:
+	case WatchNodes:
 		return &catalog.Nodes{}
-	case FollowInstances:
+	case WatchInstances:
 		return &catalog.Instances{}
 	}
 	return nil
@@ -100,7 +100,7 @@ type Rows struct {
 	Instances []*catalog.Instance `codec:"Instances"`
 }
 
-// RowsOf converts the result of an ordinary query, as returned by [Followed.Query], to Rows.
+// RowsOf converts the result of an ordinary query, as returned by [Watched.Query], to Rows.
 func RowsOf(value any) Rows {
 	switch v := value.(type) {
 	case []Entry:
@@ -126,9 +126,9 @@ func (r *Rows) Len() int {
 	return len(r.Entries) + len(r.Keys) + len(r.Services) + len(r.Nodes) + len(r.Instances)
 }
 
-// Cut applies a filter, such as an ACL filter, to the rows. The filter takes and returns an
-// ordinary query result. Cut returns the remaining rows, and whether the filter removed any.
-func (r *Rows) Cut(filter func(value any) (any, bool)) (Rows, bool) {
+// Filter applies a filter, such as an ACL filter, to the rows. The filter takes and returns an
+// ordinary query result. Filter returns the remaining rows, and whether the filter removed any.
+func (r *Rows) Filter(filter func(value any) (any, bool)) (Rows, bool) {
 	var list any
 	switch {
 	case len(r.Entries) > 0:

@@ -41,8 +41,8 @@ func (t DrainTarget) Selects(s *catalog.Service) bool {
 	return catalog.SameName(t.Node, s.Node) && (t.ServiceID == "" || (t.ServiceID == s.ID && catalog.SameName(t.Service, s.Name)))
 }
 
-// Check validates the target of a command.
-func (t DrainTarget) Check() error {
+// Validate validates the target of a command.
+func (t DrainTarget) Validate() error {
 	if t == (DrainTarget{}) || (t.Service == "") != (t.ServiceID == "") {
 		return invalidDrain("it needs a node, or both a service and an instance ID")
 	}

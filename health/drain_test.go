@@ -194,7 +194,7 @@ func TestDrainLimits(t *testing.T) {
 		"for the reason is 512 bytes, got 513":  {Target: nodeTarget(0), Reason: strings.Repeat("r", 513)},
 		`reason "\xff" must be UTF-8 without N`: {Target: nodeTarget(0), Reason: "\xff"},
 	} {
-		if err := cmd.Check(); err == nil || !strings.Contains(err.Error(), want) {
+		if err := cmd.Validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

@@ -109,9 +109,9 @@ type Definition struct {
 	SessionName                    string              `codec:"SessionName"`
 }
 
-// Mark is a row that stores a last-modified index: the Raft index of the last change to a group of
+// LastModified is a row that stores a last-modified index: the Raft index of the last change to a group of
 // rows, such as all checks. Name identifies the group.
-type Mark struct {
+type LastModified struct {
 	Name  string `codec:"Name"`
 	Index uint64 `codec:"Index"`
 }

@@ -48,7 +48,7 @@ func TestModel(t *testing.T) {
 func runModel(t *testing.T, r *rand.Rand, steps int) {
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }
 	table, model := health.NewTable(), naive{}
-	var sum mvcc.Sum
+	var sum mvcc.Hash
 	var index, last uint64 = 0, 1
 	for range steps {
 		index += 1 + uint64(r.IntN(3))
@@ -142,10 +142,10 @@ func checkReads(t *testing.T, table health.Table, n naive) {
 
 // checkReplay rebuilds the table from its rows, as a snapshot does, and from the
 // changed rows, as the history does. It compares rows, reads and the checksum.
-func checkReplay(t *testing.T, before, table health.Table, n naive, j *mvcc.Journal, sum mvcc.Sum) {
+func checkReplay(t *testing.T, before, table health.Table, n naive, j *mvcc.Journal, sum mvcc.Hash) {
 	t.Helper()
 	restored := health.NewTable().Txn(newJournal(), 0)
-	var recount mvcc.Sum
+	var recount mvcc.Hash
 	for _, row := range rowsOf(table) {
 		recount = recount.Add(mvcc.HashRow(encode(nil, row)))
 		restored.Load(nil, row)

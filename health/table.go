@@ -9,14 +9,14 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// markChecks is the name of the [Mark] that holds the index of the last change to any check.
+// markChecks is the name of the [LastModified] row that holds the index of the last change to any check.
 const markChecks = "checks"
 
 // Table is an immutable set of checks, traffic policies and drains. [Table.Txn] creates the
 // next version.
 type Table struct {
 	checks   mvcc.Map[*Check] // keyed by node and check ID
-	marks    mvcc.Map[*Mark]
+	marks    mvcc.Map[*LastModified]
 	policies mvcc.Map[*TrafficPolicy] // keyed by service name
 	drains   drainSet
 
@@ -32,7 +32,7 @@ type Table struct {
 // NewTable returns an empty table.
 func NewTable() Table {
 	return Table{
-		checks: mvcc.New[*Check](), marks: mvcc.New[*Mark](), policies: mvcc.New[*TrafficPolicy](), drains: drainSet{mvcc.New[*Drain]()},
+		checks: mvcc.New[*Check](), marks: mvcc.New[*LastModified](), policies: mvcc.New[*TrafficPolicy](), drains: drainSet{mvcc.New[*Drain]()},
 		byOwner: mvcc.New[[]*Check](), failing: mvcc.New[*Check](),
 	}
 }

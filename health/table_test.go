@@ -260,7 +260,7 @@ func TestWakes(t *testing.T) {
 
 func TestLoadOfForeignRows(t *testing.T) {
 	tx := health.NewTable().Txn(newJournal(), 1)
-	for _, row := range []any{nil, "text", health.Check{}, &catalog.Mark{}} {
+	for _, row := range []any{nil, "text", health.Check{}, &catalog.LastModified{}} {
 		if tx.Load(row, nil) || tx.Load(nil, row) {
 			t.Errorf("a row of type %T was taken for one of this package's", row)
 		}

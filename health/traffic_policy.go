@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// markTraffic is the name of the [Mark] that holds the index of the last change to any traffic
+// markTraffic is the name of the [LastModified] row that holds the index of the last change to any traffic
 // policy or drain.
 const markTraffic = "traffic"
 
@@ -76,8 +76,8 @@ func (p *TrafficPolicy) HasPercentages() bool {
 	return slices.ContainsFunc(p.Weights, func(r WeightRule) bool { return r.Percent != 0 })
 }
 
-// Check validates the policy. The error names the invalid field.
-func (p *TrafficPolicy) Check() error {
+// Validate validates the policy. The error names the invalid field.
+func (p *TrafficPolicy) Validate() error {
 	switch {
 	case p.Service == "":
 		return errors.New("the service name is missing")
@@ -200,4 +200,6 @@ func (x *Txn) ReplaceTrafficPolicy(service string, next *TrafficPolicy, cas *uin
 	return true, true
 }
 
-func (x *Txn) touchTraffic() { x.marks.Set(markTraffic, &Mark{Name: markTraffic, Index: x.index}) }
+func (x *Txn) touchTraffic() {
+	x.marks.Set(markTraffic, &LastModified{Name: markTraffic, Index: x.index})
+}

@@ -83,7 +83,7 @@ func (t *Transaction) ReadOnly() bool {
 func (o *TxnOp) normalize() error {
 	switch {
 	case o.KV != nil:
-		return o.KV.Check()
+		return o.KV.Validate()
 	case o.Node != nil:
 		return o.Node.Normalize()
 	case o.Service != nil:

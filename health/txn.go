@@ -12,7 +12,7 @@ import (
 // update nodes and instances, which is the task of package agent/state.
 type Txn struct {
 	checks   *mvcc.Txn[*Check]
-	marks    *mvcc.Txn[*Mark]
+	marks    *mvcc.Txn[*LastModified]
 	policies *mvcc.Txn[*TrafficPolicy]
 	drains   *mvcc.Txn[*Drain]
 	byOwner  *mvcc.Txn[[]*Check]
@@ -28,9 +28,9 @@ func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn {
 	}
 }
 
-// GoOn continues the transaction with another log entry: all further changes get the given Raft
+// Continue continues the transaction with another log entry: all further changes get the given Raft
 // index.
-func (x *Txn) GoOn(index uint64) { x.index = index }
+func (x *Txn) Continue(index uint64) { x.index = index }
 
 // Commit returns the next version of the table.
 func (x *Txn) Commit() Table {
@@ -154,7 +154,7 @@ func (x *Txn) DeleteCheck(node, id string) *Check {
 
 func (x *Txn) touch() {
 	if m, ok := x.marks.Get(markChecks); !ok || m.Index != x.index {
-		x.marks.Set(markChecks, &Mark{Name: markChecks, Index: x.index})
+		x.marks.Set(markChecks, &LastModified{Name: markChecks, Index: x.index})
 	}
 }
 
@@ -180,7 +180,7 @@ func (x *Txn) Load(before, after any) bool {
 		mvcc.Load(x.policies, fold(r.Service), r, after != nil)
 	case *Drain:
 		mvcc.Load(x.drains, r.Target.key(), r, after != nil)
-	case *Mark:
+	case *LastModified:
 		mvcc.Load(x.marks, r.Name, r, after != nil)
 	default:
 		return false

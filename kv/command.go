@@ -42,12 +42,12 @@ type DeleteTree struct {
 // operation was executed.
 type Write struct {
 	Op TxnOp `codec:"Op"`
-	// Lock, if it is not empty, names a key that must be locked with the fencing token Fence.
+	// Lock, if it is not empty, names a key that must be locked with the fencing token FencingToken.
 	// Otherwise the write fails, so a client that has lost the lock can no longer write.
-	Lock  string `codec:"Lock,omitempty"`
-	Fence uint64 `codec:"Fence,omitempty"`
-	// Life is the TTL of the written entry. Zero means that the entry never expires.
-	Life time.Duration `codec:"Life,omitempty"`
+	Lock         string `codec:"Lock,omitempty"`
+	FencingToken uint64 `codec:"Fence,omitempty"`
+	// TTL is the TTL of the written entry. Zero means that the entry never expires.
+	TTL time.Duration `codec:"Life,omitempty"`
 	// Purge also erases the old values of the deleted keys from the history of every server.
 	Purge bool `codec:"Purge,omitempty"`
 }
@@ -56,7 +56,7 @@ type Write struct {
 // of more releases support it. It returns c itself if no older command is equivalent.
 func (c *Write) Oldest() any {
 	o := &c.Op
-	if c.Lock != "" || c.Life != 0 || c.Purge {
+	if c.Lock != "" || c.TTL != 0 || c.Purge {
 		return c
 	}
 	switch o.Verb {
@@ -76,15 +76,15 @@ func (c *Write) Oldest() any {
 
 // Expire is the command that removes entries whose TTL has expired. Only the leader proposes it.
 type Expire struct {
-	Lives []Life `codec:"Lives"`
+	Lives []TTLPeriod `codec:"Lives"`
 }
 
-// Life identifies one period of an entry's TTL, by the entry's key and by the Raft index Born of
+// TTLPeriod identifies one period of an entry's TTL, by the entry's key and by the Raft index TTLIndex of
 // the write that started the period. A later write to the key has another index, so an [Expire] for
 // the earlier period does not delete the key.
-type Life struct {
-	Key  string `codec:"Key"`
-	Born uint64 `codec:"Born"`
+type TTLPeriod struct {
+	Key      string `codec:"Key"`
+	TTLIndex uint64 `codec:"Born"`
 }
 
 // Reap is the command that removes the tombstones of all deletions up to and including Index.

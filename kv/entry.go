@@ -7,9 +7,9 @@ const (
 	// DefaultMaxValueSize is the maximum size of a value in bytes, unless limits.kv_max_value_size
 	// overrides it.
 	DefaultMaxValueSize = 512 << 10
-	// MinLife and MaxLife are the shortest and the longest TTL that an entry can have.
-	MinLife = time.Second
-	MaxLife = 24 * time.Hour
+	// MinTTL and MaxTTL are the shortest and the longest TTL that an entry can have.
+	MinTTL = time.Second
+	MaxTTL = 24 * time.Hour
 	// TombstoneTTL is how long a [Tombstone] is kept after a deletion, in milliseconds. The
 	// tombstone makes the deletion raise the index that readers of a prefix see.
 	TombstoneTTL = 15 * 60 * 1000
@@ -24,18 +24,18 @@ type Entry struct {
 	Flags uint64 `codec:"Flags"`
 	// Session is the ID of the session that holds the key's lock, or empty.
 	Session string `codec:"Session"`
-	// Fence is the fencing token of the lock: the Raft index at which Session acquired it. It is
+	// FencingToken is the fencing token of the lock: the Raft index at which Session acquired it. It is
 	// zero if the key is not locked. Each acquisition gets a higher token than all earlier
 	// acquisitions of any key.
-	Fence uint64 `codec:"Fence,omitempty" json:",omitempty"`
+	FencingToken uint64 `codec:"Fence,omitempty" json:"Fence,omitempty"`
 	// LockIndex counts the successful acquisitions of the lock.
 	LockIndex uint64 `codec:"LockIndex"`
-	// Life is the entry's TTL, or zero if the entry never expires. Born is the Raft index of the
-	// write that started the TTL, and BornAt is the leader's time of that write in Unix
+	// TTL is the entry's TTL, or zero if the entry never expires. TTLIndex is the Raft index of the
+	// write that started the TTL, and TTLStartedAt is the leader's time of that write in Unix
 	// milliseconds.
-	Life   time.Duration `codec:"Life,omitempty" json:",omitempty"`
-	Born   uint64        `codec:"Born,omitempty" json:",omitempty"`
-	BornAt int64         `codec:"BornAt,omitempty" json:",omitempty"`
+	TTL          time.Duration `codec:"Life,omitempty" json:"Life,omitempty"`
+	TTLIndex     uint64        `codec:"Born,omitempty" json:"Born,omitempty"`
+	TTLStartedAt int64         `codec:"BornAt,omitempty" json:"BornAt,omitempty"`
 	// Version counts the writes since the entry was created, beginning at 1.
 	Version uint64 `codec:"Version"`
 	// CreateIndex is the Raft index of the write that created the entry, and ModifyIndex is the
@@ -57,9 +57,9 @@ type Tombstone struct {
 	At int64 `codec:"At"`
 }
 
-// Mark is a row that stores a last-modified index under a name. The KV store uses marks to preserve
+// LastModified is a row that stores a last-modified index under a name. The KV store uses marks to preserve
 // the indexes of deletions after their tombstones have been removed.
-type Mark struct {
+type LastModified struct {
 	Name  string `codec:"Name"`
 	Index uint64 `codec:"Index"`
 }

@@ -9,14 +9,14 @@ import (
 // the session exists. If the session already holds the lock, it keeps its fencing token.
 func (x *Txn) lock(o *TxnOp) error {
 	old, ok := x.entries.Get(o.Key)
-	e := &Entry{Key: o.Key, Value: o.Value, Flags: o.Flags, Session: o.Session, Fence: x.index, LockIndex: 1,
+	e := &Entry{Key: o.Key, Value: o.Value, Flags: o.Flags, Session: o.Session, FencingToken: x.index, LockIndex: 1,
 		Version: 1, CreateIndex: x.index, ModifyIndex: x.index}
 	if ok {
 		e.Version, e.CreateIndex, e.LockIndex = old.Version+1, old.CreateIndex, old.LockIndex+1
 	}
 	switch {
 	case ok && old.Session == o.Session:
-		e.Fence, e.LockIndex = old.Fence, old.LockIndex
+		e.FencingToken, e.LockIndex = old.FencingToken, old.LockIndex
 		if x.unchanged(old, e) {
 			return nil
 		}
@@ -47,18 +47,18 @@ func (x *Txn) unlock(o *TxnOp) error {
 // also returns the fencing token, and the caller must have checked that the session exists.
 func (x *Txn) Write(c *Write) (done bool, fence uint64) {
 	if c.Lock != "" {
-		if lock, _ := x.entries.Get(c.Lock); lock.checkFence(c.Lock, c.Fence) != nil {
+		if lock, _ := x.entries.Get(c.Lock); lock.checkFence(c.Lock, c.FencingToken) != nil {
 			return false, 0
 		}
 	}
-	x.ttl = c.Life
+	x.ttl = c.TTL
 	defer func() { x.ttl = 0 }()
 	shown, err := x.Do(&c.Op)
 	if err != nil {
 		return false, 0
 	}
 	if c.Op.Verb == VerbLock {
-		fence = shown[0].Fence
+		fence = shown[0].FencingToken
 	}
 	return true, fence
 }
@@ -68,8 +68,8 @@ func (e *Entry) checkFence(key string, fence uint64) error {
 	switch {
 	case e == nil || e.Session == "":
 		return fmt.Errorf("failed fence check for key %q, the key is not locked", key)
-	case e.Fence != fence:
-		return fmt.Errorf("failed fence check for key %q, its fencing token is %d, not %d", key, e.Fence, fence)
+	case e.FencingToken != fence:
+		return fmt.Errorf("failed fence check for key %q, its fencing token is %d, not %d", key, e.FencingToken, fence)
 	}
 	return nil
 }
@@ -101,13 +101,13 @@ func (x *Txn) SessionGone(session string, deletes bool, delay time.Duration) {
 	x.removeExpiredDelays()
 }
 
-// Refence gives every locked key the index of this transaction as its new fencing token. That
+// RenewFencingTokens gives every locked key the index of this transaction as its new fencing token. That
 // invalidates all tokens that were issued earlier. A restore calls it, because a lock may have
 // changed hands after the snapshot was taken.
-func (x *Txn) Refence() {
+func (x *Txn) RenewFencingTokens() {
 	for _, p := range x.held.Prefix("") {
 		e := *p.Row
-		e.Fence = x.index
+		e.FencingToken = x.index
 		x.replace(p.Row, &e)
 	}
 }
@@ -118,9 +118,9 @@ func heldKey(session, key string) string { return session + "\x00" + key }
 // now replaces old. Either entry may be nil.
 func (x *Txn) updateDerived(old, now *Entry) {
 	switch {
-	case now != nil && now.Life != 0:
+	case now != nil && now.TTL != 0:
 		x.withTTL.Set(now.Key, now)
-	case old != nil && old.Life != 0:
+	case old != nil && old.TTL != 0:
 		x.withTTL.Delete(old.Key)
 	}
 	if old != nil && old.Session != "" && (now == nil || now.Session != old.Session) {

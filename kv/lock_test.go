@@ -49,7 +49,7 @@ func TestLocks(t *testing.T) {
 		}
 		got := "none"
 		if e := get(table, "a"); e != nil {
-			got = fmt.Sprintf("%s by %s, %d times, fence %d", e.Value, e.Session, e.LockIndex, e.Fence)
+			got = fmt.Sprintf("%s by %s, %d times, fence %d", e.Value, e.Session, e.LockIndex, e.FencingToken)
 		}
 		if ok != c.ok || got != c.want {
 			t.Errorf("%s: got %v and %s, want %v and %s", c.name, ok, got, c.ok, c.want)

@@ -2,7 +2,7 @@ package kv
 
 import "sort"
 
-// Names of [Mark] rows. When a tombstone is reaped (removed), a mark keeps its index, so that the
+// Names of [LastModified] rows. When a tombstone is reaped (removed), a mark keeps its index, so that the
 // index of a key or prefix never decreases.
 //
 // Marks do not accumulate, because a new mark replaces the older marks at all prefixes of the
@@ -48,15 +48,15 @@ func (t Table) reapedBelow(prefix string) uint64 {
 	return last
 }
 
-// MarkPrefixes enables per-prefix marks for this transaction: reaping a tombstone then raises only
+// KeepPrefixIndexes enables per-prefix marks for this transaction: reaping a tombstone then raises only
 // the indexes of the prefixes of its key. Without this call, reaping raises the index of every
 // prefix, which is the effect that log entries from earlier releases must keep.
-func (x *Txn) MarkPrefixes() { x.prefixMarks = true }
+func (x *Txn) KeepPrefixIndexes() { x.prefixMarks = true }
 
 // raise sets the named mark to index, unless the mark is already at least that high.
 func (x *Txn) raise(name string, index uint64) {
 	if m, ok := x.marks.Get(name); index > 0 && (!ok || m.Index < index) {
-		x.marks.Set(name, &Mark{Name: name, Index: index})
+		x.marks.Set(name, &LastModified{Name: name, Index: index})
 		x.last = max(x.last, index)
 	}
 }

@@ -23,7 +23,7 @@ func (m *markedTable) do(cmds ...any) {
 		m.index++
 		x := m.Txn(nil, m.index, int64(m.index))
 		if m.index >= m.since {
-			x.MarkPrefixes()
+			x.KeepPrefixIndexes()
 		}
 		do(x, cmd)
 		m.Table = x.Commit()
@@ -32,7 +32,7 @@ func (m *markedTable) do(cmds ...any) {
 
 func (m *markedTable) marks() (names []string) {
 	for _, row := range rowsOf(m.Table) {
-		if mark, ok := row.(*kv.Mark); ok {
+		if mark, ok := row.(*kv.LastModified); ok {
 			names = append(names, mark.Name)
 		}
 	}

@@ -58,20 +58,20 @@ func randomCommand(r *rand.Rand, model map[string]*kv.Entry, index uint64) any {
 	session := string(byte('1' + r.IntN(3)))
 	switch r.IntN(39) {
 	case 33, 34, 35, 36:
-		return &kv.Write{Life: time.Duration(1+r.IntN(3)) * time.Second, Op: kv.TxnOp{Verb: kv.VerbSet, Key: key, Value: value}}
+		return &kv.Write{TTL: time.Duration(1+r.IntN(3)) * time.Second, Op: kv.TxnOp{Verb: kv.VerbSet, Key: key, Value: value}}
 	case 37, 38:
-		expire := &kv.Expire{Lives: []kv.Life{{Key: key, Born: at}}}
+		expire := &kv.Expire{Lives: []kv.TTLPeriod{{Key: key, TTLIndex: at}}}
 		for _, key := range slices.Sorted(maps.Keys(model)) {
-			if e := model[key]; e.Life != 0 && r.IntN(2) == 0 {
-				expire.Lives = append(expire.Lives, kv.Life{Key: e.Key, Born: e.Born})
+			if e := model[key]; e.TTL != 0 && r.IntN(2) == 0 {
+				expire.Lives = append(expire.Lives, kv.TTLPeriod{Key: e.Key, TTLIndex: e.TTLIndex})
 			}
 		}
 		return expire
 	case 30, 31, 32:
 		// Write with a fencing token that is current, outdated or was never issued.
-		guarded := &kv.Write{Lock: key, Fence: at, Op: kv.TxnOp{Verb: kv.VerbSet, Key: randomKey(r), Value: value}}
-		if e := model[key]; e != nil && e.Fence != 0 {
-			guarded.Fence = e.Fence - uint64(r.IntN(2))
+		guarded := &kv.Write{Lock: key, FencingToken: at, Op: kv.TxnOp{Verb: kv.VerbSet, Key: randomKey(r), Value: value}}
+		if e := model[key]; e != nil && e.FencingToken != 0 {
+			guarded.FencingToken = e.FencingToken - uint64(r.IntN(2))
 		}
 		return guarded
 	case 20, 21, 22, 23, 24:
@@ -110,7 +110,7 @@ func naive(model map[string]*kv.Entry, delays map[string]uint64, cmd any, index 
 		e.Version, e.CreateIndex, e.ModifyIndex = 1, index, index
 		if old := model[e.Key]; old != nil {
 			if string(old.Value) == string(e.Value) && old.Flags == e.Flags && old.Session == e.Session && old.LockIndex == e.LockIndex {
-				old.Life, old.Born, old.BornAt = e.Life, e.Born, e.BornAt
+				old.TTL, old.TTLIndex, old.TTLStartedAt = e.TTL, e.TTLIndex, e.TTLStartedAt
 				return
 			}
 			e.Version, e.CreateIndex = old.Version+1, old.CreateIndex
@@ -120,7 +120,7 @@ func naive(model map[string]*kv.Entry, delays map[string]uint64, cmd any, index 
 	write := func(key string, value []byte, flags uint64) {
 		e := kv.Entry{Key: key, Value: value, Flags: flags}
 		if old := model[key]; old != nil {
-			e.Session, e.Fence = old.Session, old.Fence
+			e.Session, e.FencingToken = old.Session, old.FencingToken
 		}
 		put(e)
 	}
@@ -142,16 +142,16 @@ func naive(model map[string]*kv.Entry, delays map[string]uint64, cmd any, index 
 		delete(model, c.Key)
 	case *kv.Write:
 		if lock := model[c.Lock]; c.Lock != "" {
-			if lock == nil || lock.Session == "" || lock.Fence != c.Fence {
+			if lock == nil || lock.Session == "" || lock.FencingToken != c.FencingToken {
 				return false
 			}
 			write(c.Op.Key, c.Op.Value, c.Op.Flags)
 			return true
 		}
-		if c.Life != 0 {
-			e := kv.Entry{Key: c.Op.Key, Value: c.Op.Value, Life: c.Life, Born: index, BornAt: int64(index)}
+		if c.TTL != 0 {
+			e := kv.Entry{Key: c.Op.Key, Value: c.Op.Value, TTL: c.TTL, TTLIndex: index, TTLStartedAt: int64(index)}
 			if old := model[e.Key]; old != nil {
-				e.Session, e.Fence = old.Session, old.Fence
+				e.Session, e.FencingToken = old.Session, old.FencingToken
 			}
 			put(e)
 			return true
@@ -167,14 +167,14 @@ func naive(model map[string]*kv.Entry, delays map[string]uint64, cmd any, index 
 		case c.Op.Verb == kv.VerbLock && !holds && delays[c.Op.Key] > index:
 			return false
 		case c.Op.Verb == kv.VerbLock && holds:
-			e.Session, e.Fence = old.Session, old.Fence
+			e.Session, e.FencingToken = old.Session, old.FencingToken
 		case c.Op.Verb == kv.VerbLock:
-			e.Session, e.Fence, e.LockIndex = c.Op.Session, index, old.LockIndex+1
+			e.Session, e.FencingToken, e.LockIndex = c.Op.Session, index, old.LockIndex+1
 		}
 		put(e)
 	case *kv.Expire:
 		for _, l := range c.Lives {
-			if e := model[l.Key]; e != nil && e.Life != 0 && e.Born == l.Born {
+			if e := model[l.Key]; e != nil && e.TTL != 0 && e.TTLIndex == l.TTLIndex {
 				delete(model, l.Key)
 			}
 		}
@@ -187,7 +187,7 @@ func naive(model map[string]*kv.Entry, delays map[string]uint64, cmd any, index 
 				delete(model, key)
 			} else {
 				free := *e
-				free.Session, free.Fence = "", 0
+				free.Session, free.FencingToken = "", 0
 				put(free)
 			}
 			if c.delay > 0 {
@@ -232,7 +232,7 @@ func runModel(t *testing.T, r *rand.Rand, steps int) {
 	table, model, delays := kv.NewTable(), map[string]*kv.Entry{}, map[string]uint64{}
 	watched := prefixes(r)
 	last, lastOfKey := map[string]uint64{}, map[string]uint64{}
-	var sum mvcc.Sum
+	var sum mvcc.Hash
 	var index, greatest uint64 // greatest is the highest fencing token so far
 	for range steps {
 		index += 1 + uint64(r.IntN(3))
@@ -254,11 +254,11 @@ func runModel(t *testing.T, r *rand.Rand, steps int) {
 		table = tx.Commit()
 		tx.Notify()
 		for _, key := range changed {
-			if e := next[key]; e != nil && e.Fence != 0 && (model[key] == nil || model[key].Fence != e.Fence) {
-				if e.Fence <= greatest {
-					t.Fatalf("after %#v the fence of %q is %d, and there was one of %d", cmd, key, e.Fence, greatest)
+			if e := next[key]; e != nil && e.FencingToken != 0 && (model[key] == nil || model[key].FencingToken != e.FencingToken) {
+				if e.FencingToken <= greatest {
+					t.Fatalf("after %#v the fence of %q is %d, and there was one of %d", cmd, key, e.FencingToken, greatest)
 				}
-				greatest = e.Fence
+				greatest = e.FencingToken
 			}
 		}
 		sum = sum.Add(j.Delta())
@@ -331,10 +331,10 @@ func checkPrefix(t *testing.T, table kv.Table, model map[string]*kv.Entry, prefi
 // checkReplay rebuilds the table in two ways: from all rows, as a snapshot does, and from the
 // changed rows, as the history does. It compares the rows, the table's index and the state hash
 // with the original.
-func checkReplay(t *testing.T, before, table kv.Table, j *mvcc.Journal, sum mvcc.Sum) (again kv.Table) {
+func checkReplay(t *testing.T, before, table kv.Table, j *mvcc.Journal, sum mvcc.Hash) (again kv.Table) {
 	t.Helper()
 	restored := kv.NewTable().Txn(newJournal(), 0, 0)
-	var recount mvcc.Sum
+	var recount mvcc.Hash
 	for _, row := range rowsOf(table) {
 		recount = recount.Add(mvcc.HashRow(encode(nil, row)))
 		restored.Load(nil, row)

@@ -35,8 +35,8 @@ type TxnOp struct {
 	Session string `codec:"Session"`
 }
 
-// Check returns an error if the verb is unknown, or if it needs a key and Key is empty.
-func (o *TxnOp) Check() error {
+// Validate returns an error if the verb is unknown, or if it needs a key and Key is empty.
+func (o *TxnOp) Validate() error {
 	switch o.Verb {
 	case VerbGetTree, VerbDeleteTree:
 		return nil
@@ -51,18 +51,18 @@ func (o *TxnOp) Check() error {
 	return nil
 }
 
-// Check returns an error if the operation is invalid or read-only, or if the TTL is not allowed.
-func (c *Write) Check() error {
+// Validate returns an error if the operation is invalid or read-only, or if the TTL is not allowed.
+func (c *Write) Validate() error {
 	if c.Op.Reads() {
 		return fmt.Errorf("operation %s is read-only", c.Op.Verb)
 	}
-	if c.Life != 0 && c.Op.Verb != VerbSet && c.Op.Verb != VerbCAS {
+	if c.TTL != 0 && c.Op.Verb != VerbSet && c.Op.Verb != VerbCAS {
 		return fmt.Errorf("operation %s does not support a TTL; use set or cas", c.Op.Verb)
 	}
-	if c.Life != 0 && (c.Life < MinLife || c.Life > MaxLife) {
-		return fmt.Errorf("invalid key TTL %v: it must be between %v and %v", c.Life, MinLife, MaxLife)
+	if c.TTL != 0 && (c.TTL < MinTTL || c.TTL > MaxTTL) {
+		return fmt.Errorf("invalid key TTL %v: it must be between %v and %v", c.TTL, MinTTL, MaxTTL)
 	}
-	return c.Op.Check()
+	return c.Op.Validate()
 }
 
 // Reads reports whether the operation is read-only.
@@ -161,7 +161,7 @@ func (x *Txn) read(o *TxnOp) ([]*Entry, error) {
 		}
 		return x.withoutValue(o.Key), nil
 	}
-	return nil, o.Check()
+	return nil, o.Validate()
 }
 
 // withoutValue returns a list with one copy of the entry for key, with the value removed. The entry

@@ -29,11 +29,11 @@ type Locks struct{}
 type Lock struct {
 	Key     string `codec:"Key"`
 	Session string `codec:"Session"`
-	// Fence is the lock's fencing token, which is the Raft index of the acquisition. Since is the
+	// FencingToken is the lock's fencing token, which is the Raft index of the acquisition. Since is the
 	// time of the acquisition in Unix milliseconds, or zero if the server's history no longer
 	// includes it.
-	Fence uint64 `codec:"Fence"`
-	Since int64  `codec:"Since"`
+	FencingToken uint64 `codec:"Fence"`
+	Since        int64  `codec:"Since"`
 }
 
 // History is the query for the recent changes of one key. The result is a *[Told].
@@ -85,7 +85,7 @@ func OpOf(before, after *Entry, expired bool) string {
 		return OpExpired
 	case after == nil:
 		return OpDelete
-	case after.Session != "" && (!was || before.Fence != after.Fence):
+	case after.Session != "" && (!was || before.FencingToken != after.FencingToken):
 		return OpLock
 	case after.Session == "" && was:
 		return OpUnlock

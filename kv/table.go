@@ -10,7 +10,7 @@ import (
 type Table struct {
 	entries    mvcc.Map[*Entry]
 	tombstones mvcc.Map[*Tombstone]
-	marks      mvcc.Map[*Mark]
+	marks      mvcc.Map[*LastModified]
 	delays     mvcc.Map[*Delay]
 
 	// These secondary indexes are derived from entries and delays, and are not persisted. held has
@@ -29,7 +29,7 @@ func NewTable() Table {
 	return Table{
 		entries:     mvcc.New[*Entry](),
 		tombstones:  mvcc.New[*Tombstone](),
-		marks:       mvcc.New[*Mark](),
+		marks:       mvcc.New[*LastModified](),
 		delays:      mvcc.New[*Delay](),
 		held:        mvcc.New[*Entry](),
 		withTTL:     mvcc.New[*Entry](),
@@ -40,8 +40,8 @@ func NewTable() Table {
 // Len returns the number of entries.
 func (t Table) Len() int { return t.entries.Len() }
 
-// Mortal returns the entries that have a TTL, by key.
-func (t Table) Mortal() mvcc.Map[*Entry] { return t.withTTL }
+// WithTTL returns the entries that have a TTL, by key.
+func (t Table) WithTTL() mvcc.Map[*Entry] { return t.withTTL }
 
 // Rows yields every persisted row, ordered by row type and then by key. It stops and returns false
 // if yield returns false.
@@ -135,7 +135,7 @@ func (t Table) MayHaveChanged(prefix string, index uint64) bool {
 func (t Table) Locks(w *mvcc.Watch) ([]*Lock, uint64) {
 	out := []*Lock{}
 	for _, e := range t.held.Prefix("", nil) {
-		out = append(out, &Lock{Key: e.Key, Session: e.Session, Fence: e.Fence})
+		out = append(out, &Lock{Key: e.Key, Session: e.Session, FencingToken: e.FencingToken})
 	}
 	return out, t.Index("", w)
 }

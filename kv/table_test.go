@@ -19,7 +19,7 @@ func encode(dst []byte, row any) []byte {
 		return fmt.Appendf(dst, "\x01%q", fmt.Sprintf("%+v", *r))
 	case *kv.Tombstone:
 		return fmt.Appendf(dst, "\x02%q", fmt.Sprintf("%+v", *r))
-	case *kv.Mark:
+	case *kv.LastModified:
 		return fmt.Appendf(dst, "\x03%q", fmt.Sprintf("%+v", *r))
 	}
 	if r, ok := row.(*kv.Delay); ok {
@@ -451,17 +451,17 @@ func TestLoadOfForeignRows(t *testing.T) {
 	}
 }
 
-// The leader expires exactly the keys that Table.Mortal returns, so every write must keep that
+// The leader expires exactly the keys that Table.WithTTL returns, so every write must keep that
 // secondary index up to date.
 func TestTTLIndexFollowsWrites(t *testing.T) {
-	withTTL := &kv.Write{Op: kv.TxnOp{Verb: kv.VerbSet, Key: "a"}, Life: time.Minute}
+	withTTL := &kv.Write{Op: kv.TxnOp{Verb: kv.VerbSet, Key: "a"}, TTL: time.Minute}
 	table := kv.NewTable()
 	for i, c := range []struct {
 		cmd  any
 		want int
 	}{{set("b", ""), 0}, {withTTL, 1}, {del("a"), 0}} {
-		if table, _ = step(table, uint64(i+1), c.cmd); table.Mortal().Len() != c.want {
-			t.Errorf("after %+v: %d keys have a TTL, want %d", c.cmd, table.Mortal().Len(), c.want)
+		if table, _ = step(table, uint64(i+1), c.cmd); table.WithTTL().Len() != c.want {
+			t.Errorf("after %+v: %d keys have a TTL, want %d", c.cmd, table.WithTTL().Len(), c.want)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 type Txn struct {
 	entries     mvcc.Txn[*Entry]
 	tombstones  mvcc.Txn[*Tombstone]
-	marks       mvcc.Txn[*Mark]
+	marks       mvcc.Txn[*LastModified]
 	delays      mvcc.Txn[*Delay]
 	held        mvcc.Txn[*Entry]
 	withTTL     mvcc.Txn[*Entry]
@@ -26,7 +26,7 @@ type Txn struct {
 	// see [Txn.TimeDelays].
 	timedDelays bool
 	// prefixMarks is set if reaping a tombstone raises only the indexes of its key's prefixes; see
-	// [Txn.MarkPrefixes].
+	// [Txn.KeepPrefixIndexes].
 	prefixMarks bool
 }
 
@@ -47,9 +47,9 @@ func (t Table) Txn(j *mvcc.Journal, index uint64, at int64) *Txn {
 	}
 }
 
-// GoOn assigns the following changes to another Raft index and time, so that several log entries
+// Continue assigns the following changes to another Raft index and time, so that several log entries
 // can share the transaction.
-func (x *Txn) GoOn(index uint64, at int64) { x.index, x.at = index, at }
+func (x *Txn) Continue(index uint64, at int64) { x.index, x.at = index, at }
 
 // Commit returns the next table.
 func (x *Txn) Commit() Table {
@@ -79,12 +79,12 @@ func (x *Txn) Set(c *Set) {
 	old, ok := x.entries.Get(c.Key)
 	e := &Entry{Key: c.Key, Value: c.Value, Flags: c.Flags, Version: 1, CreateIndex: x.index, ModifyIndex: x.index}
 	if x.ttl != 0 {
-		e.Life, e.Born, e.BornAt = x.ttl, x.index, x.at
+		e.TTL, e.TTLIndex, e.TTLStartedAt = x.ttl, x.index, x.at
 	}
 	if ok {
 		// A plain write keeps the lock's holder, but resets LockIndex to zero. Clients expect this
 		// behavior.
-		e.Session, e.Fence, e.Version, e.CreateIndex = old.Session, old.Fence, old.Version+1, old.CreateIndex
+		e.Session, e.FencingToken, e.Version, e.CreateIndex = old.Session, old.FencingToken, old.Version+1, old.CreateIndex
 		if x.unchanged(old, e) {
 			return
 		}
@@ -96,7 +96,7 @@ func (x *Txn) Set(c *Set) {
 // started.
 func (x *Txn) Expire(c *Expire) {
 	for _, l := range c.Lives {
-		if e, ok := x.entries.Get(l.Key); ok && e.Life != 0 && e.Born == l.Born {
+		if e, ok := x.entries.Get(l.Key); ok && e.TTL != 0 && e.TTLIndex == l.TTLIndex {
 			x.Delete(&Delete{Key: l.Key})
 		}
 	}
@@ -109,7 +109,7 @@ func (x *Txn) unchanged(old, e *Entry) bool {
 	if !old.equal(e) {
 		return false
 	}
-	if old.Born != e.Born {
+	if old.TTLIndex != e.TTLIndex {
 		same := *old
 		same.copyTTL(e)
 		x.replace(old, &same)
@@ -118,7 +118,9 @@ func (x *Txn) unchanged(old, e *Entry) bool {
 }
 
 // copyTTL gives e the TTL of o, including the index and time at which the TTL started.
-func (e *Entry) copyTTL(o *Entry) { e.Life, e.Born, e.BornAt = o.Life, o.Born, o.BornAt }
+func (e *Entry) copyTTL(o *Entry) {
+	e.TTL, e.TTLIndex, e.TTLStartedAt = o.TTL, o.TTLIndex, o.TTLStartedAt
+}
 
 // replace stores now in place of old without raising the table's index. It is for changes to a TTL
 // or a fencing token, which keep the entry's ModifyIndex.
@@ -230,7 +232,7 @@ func (x *Txn) Load(before, after any) bool {
 	case *Tombstone:
 		mvcc.Load(&x.tombstones, r.Key, r, after != nil)
 		x.last = max(x.last, r.Index)
-	case *Mark:
+	case *LastModified:
 		mvcc.Load(&x.marks, r.Name, r, after != nil)
 		x.last = max(x.last, r.Index)
 	case *Delay:
@@ -276,7 +278,7 @@ func (x *Txn) addTombstone(key string, tree bool) {
 }
 
 func (x *Txn) setReapedMark(index uint64) {
-	x.marks.Set(markReaped, &Mark{Name: markReaped, Index: index})
+	x.marks.Set(markReaped, &LastModified{Name: markReaped, Index: index})
 	x.last = max(x.last, index)
 }
 

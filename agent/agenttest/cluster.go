@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/internal/testenv"
 )
 
@@ -65,7 +66,13 @@ func Needs(n state.Needs) Option { return func(s *settings) { s.needs = n } }
 // Rights replaces the agents' ACL checks with r, which then decides what each token may read and
 // write.
 func Rights(r replica.Rights) Option {
-	return func(s *settings) { s.rights = replica.Basic{Rights: r} }
+	return func(s *settings) { s.enforcer = replica.Basic{Rights: r} }
+}
+
+// Denial returns the result with which the Write method of [Rights] denies a command. Its field Err
+// is the error with which Read and Login deny a request.
+func Denial(text string) *state.Result {
+	return &state.Result{Err: &mvcc.Error{Code: mvcc.Denied, Text: text}}
 }
 
 // Cluster is a group of agents in this process, on a network that the test can partition. Servers

@@ -234,7 +234,7 @@ func (c *cluster) form(ids ...string) []*server {
 		c.t.Fatal(fresh, err)
 	}
 	for i, id := range ids[1:] {
-		nonce, _ := c.servers[i+1].node.Fresh()
+		nonce, _ := c.servers[i+1].node.Uninitialized()
 		if err := c.servers[i+1].node.Admit(nonce); err != nil {
 			c.t.Fatal(err)
 		}

@@ -115,7 +115,7 @@ func (f *freshness) storePromise(promise []byte) error {
 	defer f.mu.Unlock()
 	switch {
 	case f.nonce == "":
-		return ErrNotFresh
+		return ErrHasState
 	case len(promise) > maxPromiseBytes:
 		return fmt.Errorf("the bootstrap promise has %d bytes, the limit is %d", len(promise), maxPromiseBytes)
 	}
@@ -137,8 +137,8 @@ func (n *Node) Promise() []byte {
 
 // KeepPromise stores this server's bootstrap promise, which says what it has agreed with other
 // servers about the cluster's first configuration. The node does not interpret the data. The
-// promise survives restarts for as long as the server is fresh (see [Node.Fresh]). KeepPromise
-// returns ErrNotFresh if the server is not fresh.
+// promise survives restarts for as long as the server is fresh (see [Node.Uninitialized]). KeepPromise
+// returns ErrHasState if the server is not fresh.
 func (n *Node) KeepPromise(promise []byte) error {
 	if err := n.fresh.storePromise(promise); err != nil {
 		return fmt.Errorf("cannot store the bootstrap promise: %w", err)
@@ -146,12 +146,12 @@ func (n *Node) KeepPromise(promise []byte) error {
 	return nil
 }
 
-// Fresh reports whether this server started with an empty Raft directory and has not been admitted
+// Uninitialized reports whether this server started with an empty Raft directory and has not been admitted
 // since. A fresh server does not vote, because it cannot know which votes or acknowledgments it
-// gave earlier under the same ID. Fresh also returns the nonce that [Node.Admit] requires.
-func (n *Node) Fresh() (nonce string, fresh bool) { return n.fresh.get() }
+// gave earlier under the same ID. Uninitialized also returns the nonce that [Node.Admit] requires.
+func (n *Node) Uninitialized() (nonce string, fresh bool) { return n.fresh.get() }
 
-// Admit allows a server that started without Raft state to vote (see [Node.Fresh]). The leader
+// Admit allows a server that started without Raft state to vote (see [Node.Uninitialized]). The leader
 // requests this once the server is a non-voter and has caught up, and promotes the server
 // afterwards. The nonce identifies the Raft directory, so that a delayed request cannot admit a
 // server whose directory has been recreated again.
@@ -170,8 +170,8 @@ func (n *Node) Admit(nonce string) error {
 	return nil
 }
 
-// ErrNotFresh means that the server is or was a member of a cluster.
-var ErrNotFresh = errors.New("this server already has Raft state")
+// ErrHasState means that the server is or was a member of a cluster.
+var ErrHasState = errors.New("this server already has Raft state")
 
 // ErrOtherFolder means that the nonce passed to [Node.Admit] belongs to a Raft directory that the
 // server no longer has.

@@ -17,10 +17,10 @@ type Progress struct {
 	LastContact time.Duration
 	// Match is the index of the last entry that the server has acknowledged in this term, or zero.
 	Match uint64
-	// Fresh reports that the server started without Raft state, and is waiting to be admitted (see
-	// [Node.Fresh]). While such a server is a voter in the configuration, the leader ignores its
+	// Uninitialized reports that the server started without Raft state, and is waiting to be admitted (see
+	// [Node.Uninitialized]). While such a server is a voter in the configuration, the leader ignores its
 	// acknowledgments.
-	Fresh bool
+	Uninitialized bool
 }
 
 // lease tracks the period in which a leader may serve reads from its own state, without contacting
@@ -258,7 +258,7 @@ func (l *lease) recordFresh(term uint64, id string, sent time.Duration) {
 }
 
 // recordPromotion records that a server is about to become a voter. Only an admitted server is
-// promoted, so the leader stops treating the server as one without Raft state (see [Node.Fresh]),
+// promoted, so the leader stops treating the server as one without Raft state (see [Node.Uninitialized]),
 // instead of waiting for its next heartbeat response. If the server really has no Raft state, that
 // response says so.
 func (l *lease) recordPromotion(term uint64, id string) {
@@ -375,7 +375,7 @@ func (l *lease) progress(term uint64) map[string]Progress {
 		}
 		p := Progress{Voter: member.Voter, LastContact: never}
 		if peer := l.peers[member.ID]; peer != nil && l.term == term {
-			p.Match, p.Fresh = peer.match, peer.fresh
+			p.Match, p.Uninitialized = peer.match, peer.fresh
 			if peer.lastAcked != never {
 				p.LastContact = now - peer.lastAcked
 			}

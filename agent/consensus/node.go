@@ -169,7 +169,7 @@ func (n *Node) Bootstrap() (fresh bool, err error) { return n.BootstrapServers([
 //
 // Each listed server must call BootstrapServers with the same IDs. Until it has, that server is
 // fresh and takes no part in elections. No two of the servers may have been in a cluster together
-// before; see [Node.Fresh].
+// before; see [Node.Uninitialized].
 func (n *Node) BootstrapServers(ids []string) (fresh bool, err error) {
 	var configuration raft.Configuration
 	for _, id := range ids {

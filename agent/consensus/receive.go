@@ -204,7 +204,7 @@ func (t *transport) header() raft.RPCHeader {
 }
 
 // markIfFresh returns the channel on which Raft must respond to a request. Normally that is the
-// given channel. If this server started without Raft state (see [Node.Fresh]), it is a new channel
+// given channel. If this server started without Raft state (see [Node.Uninitialized]), it is a new channel
 // that adds freshMark to the response, and then forwards the response to the given channel.
 func (t *transport) markIfFresh(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 	if !t.isFresh() {

@@ -29,9 +29,9 @@ type Inspection struct {
 	// configuration's entry.
 	Peers      []Peer
 	PeersIndex uint64
-	// Fresh reports that the server started without Raft state and may not vote yet; see
-	// [Node.Fresh].
-	Fresh bool
+	// Uninitialized reports that the server started without Raft state and may not vote yet; see
+	// [Node.Uninitialized].
+	Uninitialized bool
 }
 
 // Inspect reads a Raft directory without changing it. It returns ErrLocked if the server
@@ -46,7 +46,7 @@ func Inspect(dir string) (in Inspection, err error) {
 		Term: found.Term, VotedTerm: found.VotedTerm, VotedFor: found.VotedFor,
 		FirstIndex: found.FirstIndex, LastIndex: found.LastIndex, LastTerm: found.LastTerm,
 		SnapshotIndex: found.Snapshot.Index, SnapshotTerm: found.Snapshot.Term,
-		Peers: peersOf(found.Configuration), PeersIndex: found.ConfigurationIndex, Fresh: err == nil,
+		Peers: peersOf(found.Configuration), PeersIndex: found.ConfigurationIndex, Uninitialized: err == nil,
 	}, nil
 }
 

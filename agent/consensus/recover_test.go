@@ -87,7 +87,7 @@ func TestRecovery(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if in.Term != term || in.LastTerm != term || in.LastIndex < 7 || len(in.Peers) != 3 || in.PeersIndex != 1 || in.Fresh {
+			if in.Term != term || in.LastTerm != term || in.LastIndex < 7 || len(in.Peers) != 3 || in.PeersIndex != 1 || in.Uninitialized {
 				t.Errorf("%s has stored %+v", one.cfg.ID, in)
 			}
 			if one == leader && (in.SnapshotIndex == 0 || in.SnapshotTerm != term) {

@@ -395,11 +395,11 @@ func TestLateResponseDoesNotMakeANewVoterFresh(t *testing.T) {
 	l.recordFresh(1, "x", 0)
 	l.recordPromotion(1, "x")
 	l.recordFresh(1, "x", time.Second)
-	if l.progress(1)["x"].Fresh {
+	if l.progress(1)["x"].Uninitialized {
 		t.Error("a response from before the promotion marks the voter as fresh")
 	}
 	l.recordFresh(1, "x", 2*time.Second)
-	if !l.progress(1)["x"].Fresh {
+	if !l.progress(1)["x"].Uninitialized {
 		t.Error("a response from after the promotion does not mark the voter as fresh")
 	}
 }

@@ -25,7 +25,7 @@ func TestSeed(t *testing.T) {
 		if err := Seed(cfg, 5, func(io.Writer) error { return full }); !errors.Is(err, full) {
 			t.Fatalf("with a failing write: %v", err)
 		}
-		if in, err := Inspect(dir); err != nil || !in.Fresh || in.LastIndex != 0 {
+		if in, err := Inspect(dir); err != nil || !in.Uninitialized || in.LastIndex != 0 {
 			t.Fatalf("the failure left %+v, %v", in, err)
 		}
 		for range 2 {
@@ -45,7 +45,7 @@ func TestSeed(t *testing.T) {
 
 		n := open(t, cfg)
 		await(t, n)
-		if _, fresh := n.Fresh(); fresh {
+		if _, fresh := n.Uninitialized(); fresh {
 			t.Error("the server is not eligible to vote")
 		}
 		if sum, count := machine.state(); sum != 7 || count != 1 {

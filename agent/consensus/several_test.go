@@ -36,7 +36,7 @@ type members struct {
 // admit allows a node that started without Raft state to vote.
 func admit(t testing.TB, n *Node) {
 	t.Helper()
-	nonce, _ := n.Fresh()
+	nonce, _ := n.Uninitialized()
 	if err := n.Admit(nonce); err != nil {
 		t.Fatal(err)
 	}
@@ -219,7 +219,7 @@ func TestBootstrapServers(t *testing.T) {
 		apply(t, leader.Node, 3)
 		m.agree(3, m.all...)
 		for _, one := range m.all {
-			if _, fresh := one.Fresh(); fresh {
+			if _, fresh := one.Uninitialized(); fresh {
 				t.Errorf("%s is fresh", one.cfg.ID)
 			}
 			if len(one.Peers()) != 5 || one.PeersIndex() != 1 {
@@ -339,7 +339,7 @@ func TestWipedServer(t *testing.T) {
 		wiped.cfg.Dir = filepath.Join(dir, "wiped")
 		m.start(wiped)
 		m.start(behind)
-		if _, fresh := wiped.Fresh(); !fresh {
+		if _, fresh := wiped.Uninitialized(); !fresh {
 			t.Fatal("a server with an empty folder is not fresh")
 		}
 		two := []*member{behind, wiped}
@@ -357,7 +357,7 @@ func TestWipedServer(t *testing.T) {
 		m.holds("nobody leads", 10*BaseTimeout, func() bool { return len(leads([]*member{leader, wiped})) == 0 })
 		m.start(behind)
 		leader = m.leader(leader, behind)
-		if p := leader.FollowerProgress()[wiped.cfg.ID]; !p.Fresh || !p.Voter {
+		if p := leader.FollowerProgress()[wiped.cfg.ID]; !p.Uninitialized || !p.Voter {
 			t.Errorf("the leader knows %+v", p)
 		}
 		if err := leader.DemoteVoter(t.Context(), wiped.cfg.ID); err != nil {
@@ -367,9 +367,9 @@ func TestWipedServer(t *testing.T) {
 		acknowledged := func() bool { return leader.FollowerProgress()[wiped.cfg.ID].Match > 0 }
 		m.until("the leader sees its progress", BaseTimeout, acknowledged)
 		m.holds("heartbeats neither admit it nor reset its progress", 5*BaseTimeout, func() bool {
-			return acknowledged() && leader.FollowerProgress()[wiped.cfg.ID].Fresh
+			return acknowledged() && leader.FollowerProgress()[wiped.cfg.ID].Uninitialized
 		})
-		nonce, _ := wiped.Fresh()
+		nonce, _ := wiped.Uninitialized()
 		if err := wiped.Admit("another"); !errors.Is(err, ErrOtherFolder) {
 			t.Errorf("admitted with another nonce: %v", err)
 		}
@@ -381,7 +381,7 @@ func TestWipedServer(t *testing.T) {
 		}
 		stop(t, wiped.Node)
 		m.start(wiped)
-		if _, fresh := wiped.Fresh(); fresh {
+		if _, fresh := wiped.Uninitialized(); fresh {
 			t.Error("fresh again after a restart")
 		}
 		m.agree(5, wiped)

@@ -33,9 +33,9 @@ type Stats struct {
 	PeersIndex uint64
 	// LastContact is the time since the last contact with a leader; see [Node.LastContact].
 	LastContact time.Duration
-	// Fresh reports that this server started without Raft state and may not vote yet; see
-	// [Node.Fresh].
-	Fresh bool
+	// Uninitialized reports that this server started without Raft state and may not vote yet; see
+	// [Node.Uninitialized].
+	Uninitialized bool
 	// These fields hold the versions of the Raft library's protocol and snapshot format.
 	ProtocolVersion, ProtocolVersionMin, ProtocolVersionMax uint64
 	SnapshotVersionMin, SnapshotVersionMax                  uint64
@@ -54,13 +54,13 @@ func (n *Node) Stats() Stats {
 		v, _ := strconv.ParseUint(raw[key], 10, 64)
 		return v
 	}
-	_, fresh := n.Fresh()
+	_, fresh := n.Uninitialized()
 	return Stats{
 		State: raw["state"], Term: number("term"),
 		LastLogIndex: max(number("last_log_index"), number("last_snapshot_index")), LastLogTerm: max(number("last_log_term"), number("last_snapshot_term")),
 		CommitIndex: number("commit_index"), AppliedIndex: number("applied_index"), FSMPending: number("fsm_pending"),
 		LastSnapshotIndex: number("last_snapshot_index"), LastSnapshotTerm: number("last_snapshot_term"),
-		Peers: n.Peers(), PeersIndex: n.PeersIndex(), LastContact: n.LastContact(), Fresh: fresh,
+		Peers: n.Peers(), PeersIndex: n.PeersIndex(), LastContact: n.LastContact(), Uninitialized: fresh,
 		ProtocolVersion: number("protocol_version"), ProtocolVersionMin: number("protocol_version_min"), ProtocolVersionMax: number("protocol_version_max"),
 		SnapshotVersionMin: number("snapshot_version_min"), SnapshotVersionMax: number("snapshot_version_max"),
 		LeaseLeft: n.leaseLeft(),

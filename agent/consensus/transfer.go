@@ -73,7 +73,7 @@ func (n *Node) successors() []string {
 	known := n.FollowerProgress()
 	var ids []string
 	for id, p := range known {
-		if p.Voter && !p.Fresh && p.LastContact >= 0 && p.LastContact < n.cfg.timeout() {
+		if p.Voter && !p.Uninitialized && p.LastContact >= 0 && p.LastContact < n.cfg.timeout() {
 			ids = append(ids, id)
 		}
 	}

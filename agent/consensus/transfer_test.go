@@ -136,14 +136,14 @@ func TestTransferToNewVoter(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.until("the new server has the log", BaseTimeout, func() bool { return leader.FollowerProgress()["b"].Match > 0 })
-		if p := leader.FollowerProgress()["b"]; !p.Fresh {
+		if p := leader.FollowerProgress()["b"]; !p.Uninitialized {
 			t.Fatalf("the server is not fresh before its admission: %+v", p)
 		}
 		admit(t, added.Node)
 		if err := leader.AddVoter(t.Context(), "b"); err != nil {
 			t.Fatal(err)
 		}
-		if p := leader.FollowerProgress()["b"]; p.Fresh {
+		if p := leader.FollowerProgress()["b"]; p.Uninitialized {
 			t.Errorf("the new voter still counts as fresh: %+v", p)
 		}
 		if err := leader.TransferLeadership(t.Context(), ""); err != nil {
@@ -166,7 +166,7 @@ func TestTransferToWipedVoter(t *testing.T) {
 		wiped, intact := m.others(leader)[0], m.others(leader)[1]
 		stop(t, wiped.Node)
 		m.start(wiped) // its data was in memory
-		m.until("the leader notices the loss", 10*BaseTimeout, func() bool { return leader.FollowerProgress()[wiped.cfg.ID].Fresh })
+		m.until("the leader notices the loss", 10*BaseTimeout, func() bool { return leader.FollowerProgress()[wiped.cfg.ID].Uninitialized })
 		if got, want := leader.successors(), []string{intact.cfg.ID}; !slices.Equal(got, want) {
 			t.Errorf("the candidates are %v, want %v", got, want)
 		}
@@ -350,7 +350,7 @@ func TestStats(t *testing.T) {
 			t.Errorf("a follower has %+v", follower)
 		}
 		for id, p := range leader.FollowerProgress() {
-			if !p.Voter || p.Fresh || p.LastContact < 0 || p.LastContact > BaseTimeout || p.Match != s.LastLogIndex {
+			if !p.Voter || p.Uninitialized || p.LastContact < 0 || p.LastContact > BaseTimeout || p.Match != s.LastLogIndex {
 				t.Errorf("of %s the leader knows %+v", id, p)
 			}
 		}

@@ -19,7 +19,7 @@ type absentee struct {
 
 // absentees returns the servers and the client agents with which this agent has lost contact, and
 // which it should search for. These are failed members, failed servers whose records have expired,
-// members that only the snapshot file lists, and the servers of related clusters (see [Relative]).
+// members that only the snapshot file lists, and the servers of related clusters (see [ForeignServer]).
 // Both lists begin with the most recently seen member.
 //
 // Members that have left are not searched for. That includes a server that Autopilot removed during

@@ -121,7 +121,7 @@ func (j *joiner) setRefused(err error) {
 		err = nil
 	}
 	if (err == nil) != (j.refused == nil) {
-		j.table.markChanged() // wakes the callers of AwaitPlace
+		j.table.markChanged() // wakes the callers of AwaitAdmission
 	}
 	j.refused = err
 }

@@ -48,22 +48,22 @@ func TestRotationOfKeys(t *testing.T) {
 	inVirtualTime(t, func(t testing.TB) {
 		folder := t.TempDir()
 		nodes := cluster(t, 5, 3, sealed(oldKey, true, true), keeping(folder))
-		asker := nodes[4] // a client agent
-		if got := asker.changeKeys(UseKey, newKey); strings.Count(got, "Requested key is not in the keyring") != 5 {
+		authorizer := nodes[4] // a client agent
+		if got := authorizer.changeKeys(UseKey, newKey); strings.Count(got, "Requested key is not in the keyring") != 5 {
 			t.Errorf("a key that nobody has: %s", got)
 		}
-		if got := asker.changeKeys(InstallKey, newKey[:5]); strings.Count(got, "the key has 5 bytes") != 5 {
+		if got := authorizer.changeKeys(InstallKey, newKey[:5]); strings.Count(got, "the key has 5 bytes") != 5 {
 			t.Errorf("a short key: %s", got)
 		}
 		for _, step := range []struct {
 			change KeyChange
 			key    []byte
 		}{{InstallKey, newKey}, {UseKey, newKey}, {RemoveKey, oldKey}} {
-			if refused := asker.changeKeys(step.change, step.key); refused != "" {
-				asker.wrong("step %d: %s", step.change, refused)
+			if refused := authorizer.changeKeys(step.change, step.key); refused != "" {
+				authorizer.wrong("step %d: %s", step.change, refused)
 			}
 		}
-		if got := asker.changeKeys(RemoveKey, newKey); strings.Count(got, "Removing the primary key is not allowed") != 5 {
+		if got := authorizer.changeKeys(RemoveKey, newKey); strings.Count(got, "Removing the primary key is not allowed") != 5 {
 			t.Errorf("the primary key: %s", got)
 		}
 		for _, n := range nodes {

@@ -49,12 +49,12 @@ func TestVirtualPool(t *testing.T) {
 		time.Sleep(time.Duration(n) * 250 * time.Millisecond)
 
 		for _, lost := range []int{1, n / 10} {
-			rest, failures := hosts[:n-lost], hosts[0].Figures().Failed
+			rest, failures := hosts[:n-lost], hosts[0].Metrics().Failed
 			for _, h := range hosts[n-lost:] {
 				v.Isolate(h.self.name)
 			}
 			t.Log(lost, "unreachable hosts known to all after", untilLive(t, len(rest), rest...))
-			if got := int(hosts[0].Figures().Failed - failures); lost == 1 && failures == 0 && got != 1 {
+			if got := int(hosts[0].Metrics().Failed - failures); lost == 1 && failures == 0 && got != 1 {
 				t.Errorf("%d members failed, want 1", got)
 			}
 			for _, h := range hosts[n-lost:] {
@@ -63,7 +63,7 @@ func TestVirtualPool(t *testing.T) {
 			t.Log("their return known to the server after", untilLive(t, n, hosts[0]))
 			t.Log("and to all after another", untilLive(t, n, hosts...))
 			time.Sleep(20 * time.Second)
-			t.Log("false failures at the server:", int(hosts[0].Figures().Failed-failures)-lost)
+			t.Log("false failures at the server:", int(hosts[0].Metrics().Failed-failures)-lost)
 		}
 	})
 }
@@ -115,7 +115,7 @@ func TestStarvedMemberWaitsLonger(t *testing.T) {
 			}
 			hosts[1].sockets.Pause(c.pause)
 			time.Sleep(c.pause)
-			if failed := hosts[0].Figures().Failed > 0; failed != c.fails {
+			if failed := hosts[0].Metrics().Failed > 0; failed != c.fails {
 				t.Errorf("%+v: failed = %t", c, failed)
 			}
 		})

@@ -13,9 +13,9 @@ import (
 	"github.com/muster-sd/muster/internal/incident"
 )
 
-// Relative is a live server of another cluster that this agent has met. Unless Unrelated is set,
+// ForeignServer is a live server of another cluster that this agent has met. Unless Unrelated is set,
 // both clusters have a common origin, and were separated by a disaster recovery.
-type Relative struct {
+type ForeignServer struct {
 	Name, Cluster string
 	Address       netip.AddrPort
 	Seen          time.Time
@@ -33,7 +33,7 @@ type Relative struct {
 	Unrelated bool
 }
 
-// verdict returns the text of [Relative.Verdict], given the names of two servers and the number of
+// verdict returns the text of [ForeignServer.Verdict], given the names of two servers and the number of
 // client agents in each server's cluster.
 func verdict(one string, ofOne int, other string, ofOther int) string {
 	switch {
@@ -74,14 +74,14 @@ func (f *foreignClusters) noteServers(servers []candidate, clients map[string]in
 	f.expireRelatives()
 	for _, c := range servers {
 		tags := c.meta.tags
-		r := Relative{
+		r := ForeignServer{
 			Name: c.name, ID: tags["id"], Cluster: tags[ClusterTag], Address: c.at, ServerAddress: serverAddress(c.at, tags), Seen: time.Now(),
 			Verdict:   verdict(c.name, clients[tags[ClusterTag]], ours.name, own),
 			Unrelated: !related(ours.meta.tags, tags), Successor: succeeds(tags, ours.meta.tags), Recovered: recoveredAt(tags),
 		}
 		old, known := f.relatives[c.at]
 		if !known && len(f.relatives) >= maxRelatives && !r.Unrelated {
-			maps.DeleteFunc(f.relatives, func(_ netip.AddrPort, r Relative) bool { return r.Unrelated })
+			maps.DeleteFunc(f.relatives, func(_ netip.AddrPort, r ForeignServer) bool { return r.Unrelated })
 		}
 		if !known && len(f.relatives) >= maxRelatives {
 			continue
@@ -123,7 +123,7 @@ func (f *foreignClusters) ownSide() (server candidate, clients int) {
 // expireRelatives forgets the servers of other clusters that have not been seen recently, or that
 // now belong to this agent's cluster.
 func (f *foreignClusters) expireRelatives() {
-	maps.DeleteFunc(f.relatives, func(at netip.AddrPort, r Relative) bool {
+	maps.DeleteFunc(f.relatives, func(at netip.AddrPort, r ForeignServer) bool {
 		member := f.table.records[r.Name]
 		joined := member != nil && member.status == Alive && member.addrPort() == at && !f.self.foreign(member.meta.tags)
 		return joined || r.Cluster == f.self.cluster() || time.Since(r.Seen) > relativeIntervals*f.timing.ReconnectInterval
@@ -131,15 +131,15 @@ func (f *foreignClusters) expireRelatives() {
 }
 
 // OtherClusters returns the servers of other clusters that this agent has met recently, the latest first.
-func (p *Pool) OtherClusters() []Relative {
+func (p *Pool) OtherClusters() []ForeignServer {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	p.foreign.expireRelatives()
-	return slices.SortedFunc(maps.Values(p.foreign.relatives), func(a, b Relative) int { return b.Seen.Compare(a.Seen) })
+	return slices.SortedFunc(maps.Values(p.foreign.relatives), func(a, b ForeignServer) int { return b.Seen.Compare(a.Seen) })
 }
 
-// Relatives returns the servers among [Pool.OtherClusters] whose cluster has a common origin with
+// ForeignServers returns the servers among [Pool.OtherClusters] whose cluster has a common origin with
 // this agent's cluster.
-func (p *Pool) Relatives() []Relative {
-	return slices.DeleteFunc(p.OtherClusters(), func(r Relative) bool { return r.Unrelated })
+func (p *Pool) ForeignServers() []ForeignServer {
+	return slices.DeleteFunc(p.OtherClusters(), func(r ForeignServer) bool { return r.Unrelated })
 }

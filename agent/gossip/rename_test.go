@@ -129,7 +129,7 @@ func TestSilentNodeFindsItsPlaceTaken(t *testing.T) {
 }
 
 // A clone that cannot reach the original at first assumes that it is the same node under a new
-// name. AwaitPlace must return the later rejection, although no member changes at that moment.
+// name. AwaitAdmission must return the later rejection, although no member changes at that moment.
 func TestWhoAwaitsAPlaceLearnsThatItIsRefused(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -141,7 +141,7 @@ func TestWhoAwaitsAPlaceLearnsThatItIsRefused(t *testing.T) {
 		_, _ = twin.Join(t.Context(), []string{nodes[0].Addr().String()}) // the pool may not let it in
 		twin.wait(maxWait, "it takes itself for the original", func() bool { return errors.Is(twin.Refused(), ErrNotYet) })
 		answer := make(chan error, 1)
-		go func() { answer <- twin.AwaitPlace(t.Context()) }()
+		go func() { answer <- twin.AwaitAdmission(t.Context()) }()
 		network.Mend(original.host(), twin.host())
 		select {
 		case err := <-answer:
@@ -172,7 +172,7 @@ func TestClientHasNoPlaceWhileItJoins(t *testing.T) {
 	}()
 	client.wait(maxWait, "it has no place yet", func() bool { return errors.Is(client.Refused(), ErrNotYet) })
 	time.AfterFunc(100*time.Millisecond, cancel)
-	if err := client.AwaitPlace(t.Context()); err != nil {
+	if err := client.AwaitAdmission(t.Context()); err != nil {
 		t.Errorf("nobody has refused it, but %v", err)
 	}
 	if err := <-joined; err == nil {

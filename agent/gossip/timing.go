@@ -49,9 +49,9 @@ type Timing struct {
 	RefusalGap   time.Duration
 	// WatchInterval has no effect: servers send no pings besides memberlist's probes.
 	WatchInterval time.Duration
-	// Patience overrides the expected time to detect a failure, which determines how long
+	// FailureTimeout overrides the expected time to detect a failure, which determines how long
 	// the old address of a renamed node is ignored. Zero derives it from the pool's size.
-	Patience time.Duration
+	FailureTimeout time.Duration
 }
 
 // DefaultTiming returns the timing for a local network.
@@ -106,8 +106,8 @@ func (t Timing) leastSuspicion() time.Duration {
 // a pool of the given size. memberlist's own count of members also includes those that died in the
 // last 30 seconds.
 func (t Timing) failureTimeout(living int) time.Duration {
-	if t.Patience > 0 {
-		return t.Patience
+	if t.FailureTimeout > 0 {
+		return t.FailureTimeout
 	}
 	nodes := math.Max(1, math.Log10(math.Max(1, float64(living))))
 	return t.ProbeInterval + time.Duration(float64(t.SuspicionMult)*nodes*float64(t.ProbeInterval))

@@ -120,7 +120,7 @@ func TestTagDuringACutDoesNotPreventARefutation(t *testing.T) {
 		}
 		v.Isolate(client.self.name)
 		time.Sleep(3500 * time.Millisecond)
-		if server.Figures().Failed > 0 {
+		if server.Metrics().Failed > 0 {
 			t.Error("the member has failed")
 		}
 	})

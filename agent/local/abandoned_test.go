@@ -78,7 +78,7 @@ func TestRemoveAbandoned(t *testing.T) {
 				settle(15 * time.Second)
 			}
 			add(t, r, next)
-			r.RemoveAbandoned(t.Context(), asker, &next.Service, authorize)
+			r.RemoveAbandoned(t.Context(), authorizer, &next.Service, authorize)
 			expect(t, steps, ids(r), want)
 		})
 	}

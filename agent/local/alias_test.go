@@ -27,7 +27,7 @@ func said(r *Registry, id string) string {
 
 func update(t *testing.T, r *Registry, id string, status health.Status, output string) {
 	t.Helper()
-	if err := r.UpdateTTL(t.Context(), asker, id, status, output); err != nil {
+	if err := r.UpdateTTL(t.Context(), authorizer, id, status, output); err != nil {
 		t.Fatal(err)
 	}
 	synctest.Wait()
@@ -35,7 +35,7 @@ func update(t *testing.T, r *Registry, id string, status health.Status, output s
 
 func addCheck(t *testing.T, r *Registry, d check.Definition) {
 	t.Helper()
-	if err := r.AddCheck(t.Context(), asker, d); err != nil {
+	if err := r.AddCheck(t.Context(), authorizer, d); err != nil {
 		t.Fatal(err)
 	}
 	synctest.Wait()
@@ -66,17 +66,17 @@ func TestAliasOfLocalService(t *testing.T) {
 		expect(t, "another service does not count", said(r, "mirror"), "passing: All checks passing.")
 		addCheck(t, r, check.Definition{ID: "disk", Name: "Disk", TTL: time.Hour})
 		expect(t, "a check of the node counts", said(r, "mirror"), `critical: Aliased check "Disk" failing: `)
-		if err := r.RemoveCheck(t.Context(), asker, "disk"); err != nil {
+		if err := r.RemoveCheck(t.Context(), authorizer, "disk"); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		expect(t, "the node's check is gone", said(r, "mirror"), "passing: All checks passing.")
-		if err := r.SetServiceMaintenance(t.Context(), asker, "web-1", true, "disk swap"); err != nil {
+		if err := r.SetServiceMaintenance(t.Context(), authorizer, "web-1", true, "disk swap"); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		expect(t, "maintenance", said(r, "mirror"), `critical: Aliased check "Service Maintenance Mode" failing: `)
-		if err := r.RemoveService(t.Context(), asker, "web-1"); err != nil {
+		if err := r.RemoveService(t.Context(), authorizer, "web-1"); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -305,7 +305,7 @@ func TestWatchService(t *testing.T) {
 		t.Fatalf("watched %+v", row)
 	}
 	add(t, r, reg)
-	if err := r.UpdateTTL(t.Context(), asker, "a", "passing", ""); err != nil {
+	if err := r.UpdateTTL(t.Context(), authorizer, "a", "passing", ""); err != nil {
 		t.Fatal(err)
 	}
 	if rung(changed) {
@@ -317,7 +317,7 @@ func TestWatchService(t *testing.T) {
 		t.Error("another port went unnoticed")
 	}
 	_, changed = r.WatchService("web-1")
-	if err := r.RemoveService(t.Context(), asker, "web-1"); err != nil {
+	if err := r.RemoveService(t.Context(), authorizer, "web-1"); err != nil {
 		t.Fatal(err)
 	}
 	if !rung(changed) {

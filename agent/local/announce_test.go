@@ -60,11 +60,11 @@ func (m *member) must(err error) {
 }
 
 func (m *member) report(id string, status health.Status) {
-	m.must(m.UpdateTTL(m.t.Context(), asker, id, status, time.Now().String()))
+	m.must(m.UpdateTTL(m.t.Context(), authorizer, id, status, time.Now().String()))
 }
 
-func (m *member) remove(id string) { m.must(m.RemoveService(m.t.Context(), asker, id)) }
-func (m *member) maintainNode()    { m.must(m.SetNodeMaintenance(m.t.Context(), asker, true, "")) }
+func (m *member) remove(id string) { m.must(m.RemoveService(m.t.Context(), authorizer, id)) }
+func (m *member) maintainNode()    { m.must(m.SetNodeMaintenance(m.t.Context(), authorizer, true, "")) }
 
 func (m *member) cut() {
 	m.isolated.Store(true)
@@ -111,7 +111,7 @@ func TestOnlyAnExclusionDelaysAReturn(t *testing.T) {
 			"a warning":                func(m *member) { m.report("up", health.Warning) },
 			"a passing check's output": func(m *member) { m.report("strict", health.Passing); m.report("up", health.Warning) },
 			"a node's warning": func(m *member) {
-				m.must(m.AddCheck(m.t.Context(), asker, check.Definition{Name: "disk", TTL: time.Hour, Status: health.Warning}))
+				m.must(m.AddCheck(m.t.Context(), authorizer, check.Definition{Name: "disk", TTL: time.Hour, Status: health.Warning}))
 			},
 			"a failure's new output":      func(m *member) { m.report("down", health.Critical); m.report("up", health.Warning) },
 			"a failed instance's removal": func(m *member) { m.remove("down") },

@@ -48,11 +48,11 @@ func register(r *Registry, id string, port int, checks ...string) func() error {
 		d.Notes = fmt.Sprint(port)
 		reg.Checks = append(reg.Checks, d)
 	}
-	return func() error { return r.AddService(context.Background(), asker, reg, true) }
+	return func() error { return r.AddService(context.Background(), authorizer, reg, true) }
 }
 
 func deregister(r *Registry, id string) func() error {
-	return func() error { return r.RemoveService(context.Background(), asker, id) }
+	return func() error { return r.RemoveService(context.Background(), authorizer, id) }
 }
 
 // versionOf returns the port and the checks of an instance that register has created, as in "2 a2
@@ -107,7 +107,7 @@ func TestBatchKeepsTheOrderAndSeparatesFailures(t *testing.T) {
 			t.Fatal(err)
 		}
 		maintain := func(id string, on bool) func() error {
-			return func() error { return r.SetServiceMaintenance(t.Context(), asker, id, on, "") }
+			return func() error { return r.SetServiceMaintenance(t.Context(), authorizer, id, on, "") }
 		}
 		errs := together(r, register(r, "unwritable-", 1, "a"), deregister(r, "unknown"),
 			register(r, "x", 1, "a"), maintain("x", true), deregister(r, "x"),

@@ -86,20 +86,20 @@ func TestInstancesWithOneCheckID(t *testing.T) {
 				var err error
 				switch {
 				case step == "fail":
-					err = r.UpdateTTL(t.Context(), asker, "h", health.Critical, "")
+					err = r.UpdateTTL(t.Context(), authorizer, "h", health.Critical, "")
 				case step == "-h":
-					err = r.RemoveCheck(t.Context(), asker, "h")
+					err = r.RemoveCheck(t.Context(), authorizer, "h")
 				case kind == "":
-					err = r.RemoveService(t.Context(), asker, id[1:])
+					err = r.RemoveService(t.Context(), authorizer, id[1:])
 				case id == "":
 					reg.Checks[0].Name = "h"
-					err = r.AddCheck(t.Context(), asker, reg.Checks[0])
+					err = r.AddCheck(t.Context(), authorizer, reg.Checks[0])
 				case id < "a":
 					if err = r.Load(append(files, reg), nil); err == nil {
 						files = append(files, reg)
 					}
 				default:
-					err = r.AddService(t.Context(), asker, reg, false)
+					err = r.AddService(t.Context(), authorizer, reg, false)
 				}
 				if (err != nil) != isRejected {
 					t.Fatal(step, err)
@@ -132,7 +132,7 @@ func TestStartFailsADisplacedTTLCheck(t *testing.T) {
 	expect(t, "after a reload", owners(r), "a:displaced=h~a,critical b:ttl=h")
 
 	add(t, r, files[1])
-	if err := r.RemoveService(t.Context(), asker, "b"); err != nil {
+	if err := r.RemoveService(t.Context(), authorizer, "b"); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, "after the other instance's removal", owners(r), "a:ttl=h")
@@ -145,7 +145,7 @@ func TestInstancesWithoutPortsDoNotReplaceEachOther(t *testing.T) {
 	r, a, b := open(t, Config{}), web("a", ttl("h")), web("b", ttl("h"))
 	a.Service.Port, b.Service.Port = 0, 0
 	add(t, r, a)
-	if err := r.AddService(t.Context(), asker, b, false); mvcc.CodeOf(err) != mvcc.Invalid {
+	if err := r.AddService(t.Context(), authorizer, b, false); mvcc.CodeOf(err) != mvcc.Invalid {
 		t.Errorf("got %v, want a rejection", err)
 	}
 }
@@ -167,7 +167,7 @@ func TestQualifiedIDTakesNoOtherCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := open(t, Config{})
 		with := func(id, check string) func() error {
-			return func() error { return r.AddService(t.Context(), asker, web(id, ttl(check)), false) }
+			return func() error { return r.AddService(t.Context(), authorizer, web(id, ttl(check)), false) }
 		}
 		together(r, with("a", "h"), with("c", "h~a"), with("b", "h"))
 		expect(t, "the checks", owners(r), "a:displaced=h~a~,critical b:ttl=h c:ttl=h~a")
@@ -201,7 +201,7 @@ func TestReturnedTTLCheck(t *testing.T) {
 			}
 			defer running(r, newFakeCatalog())()
 			synctest.Wait()
-			if err := r.RemoveService(t.Context(), asker, "b"); err != nil {
+			if err := r.RemoveService(t.Context(), authorizer, "b"); err != nil {
 				t.Fatal(err)
 			}
 			expect(t, c.name+", at first", states(r), "h=critical")
@@ -315,7 +315,7 @@ func TestNodeCheckDoesNotReplaceASharedCheck(t *testing.T) {
 	r := open(t, Config{})
 	add(t, r, web("a", probeAt("1")))
 	add(t, r, web("b", probeAt("2")))
-	if err := r.AddCheck(t.Context(), asker, probeAt("3")); err != nil {
+	if err := r.AddCheck(t.Context(), authorizer, probeAt("3")); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, "the checks", states(r), "h=critical h~a=critical h~b=critical")
@@ -350,7 +350,7 @@ func TestCheckThatIsDisplacedAfterARebootStaysCritical(t *testing.T) {
 	}
 	r := start("1")
 	add(t, r, web("a", ttl("h")))
-	if err := r.UpdateTTL(t.Context(), asker, "h", health.Passing, ""); err != nil {
+	if err := r.UpdateTTL(t.Context(), authorizer, "h", health.Passing, ""); err != nil {
 		t.Fatal(err)
 	}
 	r = start("2")

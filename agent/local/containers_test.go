@@ -107,18 +107,18 @@ func TestOnlyFilesOverrideAContainer(t *testing.T) {
 	}
 	extra := check.Definition{ID: "extra", Name: "extra", ServiceID: "docker-web", TTL: time.Hour}
 	for name, err := range map[string]error{
-		"register":       r.AddService(ctx, asker, web("docker-web"), false),
-		"deregister":     r.RemoveService(ctx, asker, "docker-web"),
-		"add a check":    r.AddCheck(ctx, asker, extra),
-		"remove a check": r.RemoveCheck(ctx, asker, "state"),
-		"take its ID":    r.AddService(ctx, asker, web("other", ttl("state")), false),
-		"maintenance":    r.SetServiceMaintenance(ctx, asker, "docker-web", true, ""),
+		"register":       r.AddService(ctx, authorizer, web("docker-web"), false),
+		"deregister":     r.RemoveService(ctx, authorizer, "docker-web"),
+		"add a check":    r.AddCheck(ctx, authorizer, extra),
+		"remove a check": r.RemoveCheck(ctx, authorizer, "state"),
+		"take its ID":    r.AddService(ctx, authorizer, web("other", ttl("state")), false),
+		"maintenance":    r.SetServiceMaintenance(ctx, authorizer, "docker-web", true, ""),
 	} {
 		if err == nil || !strings.Contains(err.Error(), "muster drain") {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
-	if r.UpdateTTL(ctx, asker, "state", health.Passing, "") == nil || r.Load(nil, []check.Definition{extra}) == nil {
+	if r.UpdateTTL(ctx, authorizer, "state", health.Passing, "") == nil || r.Load(nil, []check.Definition{extra}) == nil {
 		t.Error("a report or a file's check was accepted")
 	}
 	expect(t, "the checks", states(r), "c1=critical state=critical")

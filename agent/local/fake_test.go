@@ -171,8 +171,8 @@ func (*fakeCatalog) RecordSync(context.Context, mvcc.WriteOptions, string, mvcc.
 
 var testNode = catalog.Node{ID: "11111111-2222-3333-4444-555555555555", Name: "one", Address: "10.0.0.1"}
 
-// asker holds the write options for tests in which the caller's identity does not matter.
-var asker mvcc.WriteOptions
+// authorizer holds the write options for tests in which the caller's identity does not matter.
+var authorizer mvcc.WriteOptions
 
 // open returns a loaded registry with the given settings.
 func open(t testing.TB, cfg Config) *Registry {
@@ -210,7 +210,7 @@ func ttl(id string) check.Definition {
 // add registers an instance, and fails the test on an error.
 func add(t testing.TB, r *Registry, reg check.Registration) {
 	t.Helper()
-	if err := r.AddService(t.Context(), asker, reg, false); err != nil {
+	if err := r.AddService(t.Context(), authorizer, reg, false); err != nil {
 		t.Fatal(err)
 	}
 }

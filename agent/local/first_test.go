@@ -26,7 +26,7 @@ func TestFirstOutputDoesNotWait(t *testing.T) {
 			synctest.Wait()
 			say := func(output string) {
 				t.Helper()
-				if err := r.UpdateTTL(t.Context(), asker, "a", status, output); err != nil {
+				if err := r.UpdateTTL(t.Context(), authorizer, "a", status, output); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(FirstOutputGather)
@@ -62,7 +62,7 @@ func TestFirstOutputIsEmpty(t *testing.T) {
 		defer stop()
 		synctest.Wait()
 		for _, output := range []string{"", "late"} {
-			if err := r.UpdateTTL(t.Context(), asker, "a", health.Critical, output); err != nil {
+			if err := r.UpdateTTL(t.Context(), authorizer, "a", health.Critical, output); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -80,7 +80,7 @@ func TestFirstOutputsGoTogether(t *testing.T) {
 		cat := newFakeCatalog()
 		r := open(t, Config{CheckUpdateInterval: 5 * time.Minute})
 		for i := range checks {
-			if err := r.AddCheck(t.Context(), asker, ttl(fmt.Sprintf("c%03d", i))); err != nil {
+			if err := r.AddCheck(t.Context(), authorizer, ttl(fmt.Sprintf("c%03d", i))); err != nil {
 				t.Fatal(err)
 			}
 		}

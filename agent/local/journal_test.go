@@ -141,7 +141,7 @@ func TestRegisterWhilePushing(t *testing.T) {
 		cancel()
 		cat.fault = func(*health.Register) error {
 			cat.fault = nil
-			return r.AddService(nobodyWaits, asker, web("web-2", ttl("b")), false)
+			return r.AddService(nobodyWaits, authorizer, web("web-2", ttl("b")), false)
 		}
 		add(t, r, web("web-1", ttl("a")))
 		synctest.Wait()

@@ -143,7 +143,7 @@ func TestEachKind(t *testing.T) {
 		}
 		add(t, r, web("of-"+kind, d))
 		alias := check.Definition{ID: "alias-" + kind, Name: kind, AliasService: "of-" + kind, ServiceID: "of-" + kind}
-		if err := r.AddCheck(t.Context(), asker, alias); err != nil {
+		if err := r.AddCheck(t.Context(), authorizer, alias); err != nil {
 			t.Fatal(err)
 		}
 		ids = append(ids, kind, "alias-"+kind)
@@ -151,7 +151,7 @@ func TestEachKind(t *testing.T) {
 	for _, state := range []health.Status{"passing", "warning", "critical", "passing"} {
 		w.set(t, state)
 		follow()
-		if err := r.UpdateTTL(t.Context(), asker, "ttl", state, ""); err != nil {
+		if err := r.UpdateTTL(t.Context(), authorizer, "ttl", state, ""); err != nil {
 			t.Fatal(err)
 		}
 		changed := time.Now()

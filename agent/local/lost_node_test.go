@@ -68,7 +68,7 @@ func TestFailureAfterResetCountsAsUnwritten(t *testing.T) {
 		synctest.Wait()
 		cat.setDown(errNoLeader)
 		r.table.forgetSynced()
-		if err := r.UpdateTTL(t.Context(), asker, "up", health.Critical, ""); err != nil {
+		if err := r.UpdateTTL(t.Context(), authorizer, "up", health.Critical, ""); err != nil {
 			t.Fatal(err)
 		}
 		if !r.table.isBehind() {

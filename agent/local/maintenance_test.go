@@ -18,17 +18,17 @@ func TestMaintenance(t *testing.T) {
 		defer stop()
 		service := func(on bool, reason string) {
 			t.Helper()
-			if err := r.SetServiceMaintenance(t.Context(), asker, "web-1", on, reason); err != nil {
+			if err := r.SetServiceMaintenance(t.Context(), authorizer, "web-1", on, reason); err != nil {
 				t.Fatal(err)
 			}
 		}
 		node := func(on bool, reason string) {
 			t.Helper()
-			if err := r.SetNodeMaintenance(t.Context(), asker, on, reason); err != nil {
+			if err := r.SetNodeMaintenance(t.Context(), authorizer, on, reason); err != nil {
 				t.Fatal(err)
 			}
 		}
-		err := r.SetServiceMaintenance(t.Context(), asker, "none", true, "")
+		err := r.SetServiceMaintenance(t.Context(), authorizer, "none", true, "")
 		if mvcc.CodeOf(err) != mvcc.Unknown || !strings.HasPrefix(err.Error(), `Unknown service ID "none".`) {
 			t.Errorf("unknown service: %v", err)
 		}
@@ -41,7 +41,7 @@ func TestMaintenance(t *testing.T) {
 		node(true, "")
 		expect(t, "on", cat.wrote(), "+_service_maintenance:web-1=critical +_node_maintenance=critical")
 		add(t, r, web("web-1"))
-		if err := r.AddService(t.Context(), asker, web("web-1"), true); err != nil {
+		if err := r.AddService(t.Context(), authorizer, web("web-1"), true); err != nil {
 			t.Fatal(err)
 		}
 		var log strings.Builder
@@ -61,7 +61,7 @@ func TestMaintenance(t *testing.T) {
 		node(false, "")
 		expect(t, "off", states(r)+cat.wrote(), "-_service_maintenance:web-1 -_node_maintenance")
 		service(true, "")
-		if err := r.RemoveService(t.Context(), asker, "web-1"); err != nil {
+		if err := r.RemoveService(t.Context(), authorizer, "web-1"); err != nil {
 			t.Fatal(err)
 		}
 		expect(t, "it goes with its service", states(r)+listFiles(t, folder), "")

@@ -77,7 +77,7 @@ func (p *plan) measure() ledger {
 		if s := p.table.services[id]; s != nil {
 			old = s.charge
 		}
-		s.charge = old.succeededBy(s.token, s.row.Name, serviceBytes+rowCopies*state.AnswerSize(s.row))
+		s.charge = old.succeededBy(s.token, s.row.Name, serviceBytes+rowCopies*state.QueryResultSize(s.row))
 		growth.replace(old, s.charge)
 	}
 	for id, c := range p.checks {
@@ -98,7 +98,7 @@ func (p *plan) measure() ledger {
 
 // definitionBytes estimates the memory of a check without its output.
 func (c *localCheck) definitionBytes() int {
-	bytes := checkBytes + state.AnswerSize(&c.def) + rowCopies*(state.AnswerSize(c.row)-len(c.row.Output))
+	bytes := checkBytes + state.QueryResultSize(&c.def) + rowCopies*(state.QueryResultSize(c.row)-len(c.row.Output))
 	if kind := c.def.Kind(); kind != "" && kind != check.TTL {
 		bytes += probeBytes
 	}

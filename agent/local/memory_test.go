@@ -46,7 +46,7 @@ func TestMemoryRefusesTheHeaviest(t *testing.T) {
 	const limit = 2 << 20
 	var r *Registry
 	service := func(name, id, token string) error {
-		return r.AddService(t.Context(), asker, instance(name, id, token), false)
+		return r.AddService(t.Context(), authorizer, instance(name, id, token), false)
 	}
 	for group, c := range map[string]struct {
 		leak       func(id string) error
@@ -56,7 +56,7 @@ func TestMemoryRefusesTheHeaviest(t *testing.T) {
 		`the instances of service "shop"`: {func(id string) error { return service("shop", id, "") }, 75, ""},
 		"those with this token":           {func(id string) error { return service(id, id, "secret") }, 87, ""},
 		"those without a token":           {func(id string) error { return service(id, id, "") }, 87, "other"},
-		"the node's checks":               {func(id string) error { return r.AddCheck(t.Context(), asker, ttl(id)) }, 75, ""},
+		"the node's checks":               {func(id string) error { return r.AddCheck(t.Context(), authorizer, ttl(id)) }, 75, ""},
 	} {
 		r = open(t, Config{Memory: limitOf(limit)})
 		text := fill(t, c.leak)
@@ -86,7 +86,7 @@ func TestMemoryAboveTheLimit(t *testing.T) {
 	changed := func(version, token string) error {
 		reg := instance("shop", "a", token)
 		reg.Service.Meta["version"] = version
-		return r.AddService(ctx, asker, reg, true)
+		return r.AddService(ctx, authorizer, reg, true)
 	}
 	otherCheck := instance("shop", "c", "")
 	otherCheck.Checks[0].ID = "d"
@@ -94,28 +94,28 @@ func TestMemoryAboveTheLimit(t *testing.T) {
 		err     error
 		refused bool
 	}{
-		{r.AddService(ctx, asker, instance("db", "db", ""), false), true},
+		{r.AddService(ctx, authorizer, instance("db", "db", ""), false), true},
 		{changed("9", ""), false},
 		{changed("10.0.0", "rotated"), false},
 		{changed(strings.Repeat("1", 100), ""), false},
 		{changed(strings.Repeat("1", 200), ""), true}, // small changes do not add up
-		{r.UpdateTTL(ctx, asker, "a", health.Passing, strings.Repeat("x", 4000)), false},
+		{r.UpdateTTL(ctx, authorizer, "a", health.Passing, strings.Repeat("x", 4000)), false},
 		{changed("9", ""), false},
-		{r.AddService(ctx, asker, otherCheck, false), true},
-		{r.AddService(ctx, asker, otherCheck, true), false},
-		{r.SetServiceMaintenance(ctx, asker, "b", true, strings.Repeat("x", freeReasonBytes+1)), true},
-		{r.SetServiceMaintenance(ctx, asker, "b", true, strings.Repeat("x", freeReasonBytes)), false},
+		{r.AddService(ctx, authorizer, otherCheck, false), true},
+		{r.AddService(ctx, authorizer, otherCheck, true), false},
+		{r.SetServiceMaintenance(ctx, authorizer, "b", true, strings.Repeat("x", freeReasonBytes+1)), true},
+		{r.SetServiceMaintenance(ctx, authorizer, "b", true, strings.Repeat("x", freeReasonBytes)), false},
 		{r.Load([]check.Registration{web("file")}, nil), false},
 		{r.Load(nil, nil), false},
-		{r.RemoveService(ctx, asker, "a"), false},
-		{r.RemoveService(ctx, asker, "b"), false},
+		{r.RemoveService(ctx, authorizer, "a"), false},
+		{r.RemoveService(ctx, authorizer, "b"), false},
 	} {
 		if (c.err != nil) != c.refused {
 			t.Errorf("step %d: got %v", i, c.err)
 		}
 	}
 	expect(t, "on disk", ids(open(t, Config{DataDir: dir})), "c")
-	if err := r.RemoveService(ctx, asker, "c"); err != nil || r.used.total != 0 || len(r.used.tokens)+len(r.used.services) > 0 {
+	if err := r.RemoveService(ctx, authorizer, "c"); err != nil || r.used.total != 0 || len(r.used.tokens)+len(r.used.services) > 0 {
 		t.Errorf("without registrations: %v, %+v", err, r.used)
 	}
 	add(t, r, instance("db", "db", ""))
@@ -126,7 +126,7 @@ func TestMemoryCountsOutputsAndRenames(t *testing.T) {
 	add(t, r, instance("db", "db", ""))
 	add(t, r, instance("shop", "shop", ""))
 	before, _ := r.MemoryUsage()
-	if err := r.UpdateTTL(t.Context(), asker, "shop", health.Passing, strings.Repeat("x", 1000)); err != nil {
+	if err := r.UpdateTTL(t.Context(), authorizer, "shop", health.Passing, strings.Repeat("x", 1000)); err != nil {
 		t.Fatal(err)
 	}
 	renamed := instance("mall", "shop", "")

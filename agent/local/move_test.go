@@ -54,7 +54,7 @@ func TestMove(t *testing.T) {
 		// cluster ID. The agent must not write to them yet.
 		cat.lose()
 		home.Store("")
-		if err := r.UpdateTTL(t.Context(), asker, "a", health.Passing, "fine"); err != nil {
+		if err := r.UpdateTTL(t.Context(), authorizer, "a", health.Passing, "fine"); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -63,7 +63,7 @@ func TestMove(t *testing.T) {
 			t.Errorf("it said %q", text)
 		}
 		home.Store("c")
-		if err := r.UpdateTTL(t.Context(), asker, "a", health.Warning, "so so"); err != nil {
+		if err := r.UpdateTTL(t.Context(), authorizer, "a", health.Warning, "so so"); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -123,7 +123,7 @@ func TestRefusedCheckOfLostInstance(t *testing.T) {
 		time.Sleep(RetryInterval)
 		cat.wrote()
 		cat.lose()
-		if err := r.UpdateTTL(t.Context(), asker, "a", health.Passing, "fine"); err != nil {
+		if err := r.UpdateTTL(t.Context(), authorizer, "a", health.Passing, "fine"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -143,7 +143,7 @@ func TestRefusedCheckOfLostInstance(t *testing.T) {
 		before := len(cat.reads)
 		const flaps = 60
 		for i := range flaps {
-			if err := r.UpdateTTL(t.Context(), asker, "a", []health.Status{health.Warning, health.Passing}[i%2], ""); err != nil {
+			if err := r.UpdateTTL(t.Context(), authorizer, "a", []health.Status{health.Warning, health.Passing}[i%2], ""); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)
@@ -229,7 +229,7 @@ func TestSyncResumesWhenTheSameClusterReturns(t *testing.T) {
 
 			home.Store("")
 			cat.setDown(outage)
-			if err := r.UpdateTTL(t.Context(), asker, "a", health.Warning, ""); err != nil {
+			if err := r.UpdateTTL(t.Context(), authorizer, "a", health.Warning, ""); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()

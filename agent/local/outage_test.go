@@ -50,7 +50,7 @@ func TestChangesDuringAnOutageArriveSoon(t *testing.T) {
 				time.Sleep(2 * ReplacedInterval)
 				cat.setDown(errNoLeader)
 				for _, id := range []string{"removed", "redeployed"} {
-					if err := r.RemoveService(t.Context(), asker, id); err != nil {
+					if err := r.RemoveService(t.Context(), authorizer, id); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -205,7 +205,7 @@ func TestChecksDoNotLeaveBeforeTheirInstance(t *testing.T) {
 		synctest.Wait()
 		cat.wrote()
 		for _, id := range []string{"x", "y"} {
-			go func() { _ = r.RemoveService(t.Context(), asker, id) }()
+			go func() { _ = r.RemoveService(t.Context(), authorizer, id) }()
 			synctest.Wait()
 		}
 		time.Sleep(5 * time.Second)
@@ -220,7 +220,7 @@ func TestMaintenanceEndsAfterEarlierChanges(t *testing.T) {
 		moved := web("y")
 		add(t, r, web("x"))
 		add(t, r, moved)
-		if err := r.SetNodeMaintenance(t.Context(), asker, true, ""); err != nil {
+		if err := r.SetNodeMaintenance(t.Context(), authorizer, true, ""); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -228,9 +228,9 @@ func TestMaintenanceEndsAfterEarlierChanges(t *testing.T) {
 		moved.Service.Port++
 		var changes sync.WaitGroup
 		for _, change := range []func(){
-			func() { _ = r.RemoveService(t.Context(), asker, "x") },
+			func() { _ = r.RemoveService(t.Context(), authorizer, "x") },
 			func() { add(t, r, moved) },
-			func() { _ = r.SetNodeMaintenance(t.Context(), asker, false, "") },
+			func() { _ = r.SetNodeMaintenance(t.Context(), authorizer, false, "") },
 		} {
 			changes.Go(change)
 			synctest.Wait()

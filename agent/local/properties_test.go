@@ -201,7 +201,7 @@ func (w *scene) define() {
 	if w.inFile {
 		w.must(w.agent.Load(w.files(), nil))
 	} else {
-		w.must(w.agent.AddService(w.t.Context(), asker, web("web-1", w.def), false))
+		w.must(w.agent.AddService(w.t.Context(), authorizer, web("web-1", w.def), false))
 	}
 	synctest.Wait()
 }
@@ -239,7 +239,7 @@ func (w *scene) do(event string) {
 		w.must(w.agent.Load(w.files(), nil))
 	case "maintenance":
 		w.inMaintenance = !w.inMaintenance
-		w.must(w.agent.SetServiceMaintenance(w.t.Context(), asker, "web-1", w.inMaintenance, ""))
+		w.must(w.agent.SetServiceMaintenance(w.t.Context(), authorizer, "web-1", w.inMaintenance, ""))
 	case "restart":
 		w.restart()
 	case "reboot":
@@ -493,7 +493,7 @@ func TestPropertiesOfTTLChecks(t *testing.T) {
 			switch event {
 			case "passing", "warning", "critical":
 				reported, age, renewed, before = health.Status(event), 0, 0, health.Passing
-				w.must(w.agent.UpdateTTL(w.t.Context(), asker, "c", reported, ""))
+				w.must(w.agent.UpdateTTL(w.t.Context(), authorizer, "c", reported, ""))
 				synctest.Wait()
 			case "wait":
 				settle(wait)
@@ -541,7 +541,7 @@ func TestPropertiesOfAutomaticDeregistration(t *testing.T) {
 					w.respond(map[string]int{"up": 200, "down": 503}[event])
 					for range wait / time.Second {
 						if event == "up" && d.TTL > 0 {
-							w.must(w.agent.UpdateTTL(w.t.Context(), asker, "c", health.Passing, ""))
+							w.must(w.agent.UpdateTTL(w.t.Context(), authorizer, "c", health.Passing, ""))
 						}
 						wasCritical := w.agent.Check("c").Status == health.Critical
 						settle(time.Second)

@@ -74,11 +74,11 @@ type Config struct {
 	// Prober reports when a port in another container closes or opens, so that the checks of that
 	// port can run early. It may be nil.
 	Prober check.PortProber
-	// CheckRan is called after each run of a check, with the check's kind. CheckTurned is called
+	// CheckRan is called after each run of a check, with the check's kind. CheckStatusChanged is called
 	// after each status change, with the updated check. Both may be nil. They are called
 	// concurrently and must not call the registry.
-	CheckRan    func(kind string, status health.Status, took time.Duration)
-	CheckTurned func(now *health.Check, before health.Status)
+	CheckRan           func(kind string, status health.Status, took time.Duration)
+	CheckStatusChanged func(now *health.Check, before health.Status)
 	// Blocked is called when ACLs deny a catalog write. what is "node", "service" or "check", and
 	// change is "registration" or "deregistration". It may be nil.
 	Blocked func(what, change string)

@@ -34,27 +34,27 @@ func TestRefusals(t *testing.T) {
 		code  mvcc.Code
 		text  string
 	}{
-		{"service without a name", r.AddService(ctx, asker, check.Registration{}, false), mvcc.Invalid, "Missing service name"},
-		{"the servers' service", r.AddService(ctx, asker, check.Registration{Service: catalog.Service{Name: "consul"}}, false), mvcc.Invalid,
+		{"service without a name", r.AddService(ctx, authorizer, check.Registration{}, false), mvcc.Invalid, "Missing service name"},
+		{"the servers' service", r.AddService(ctx, authorizer, check.Registration{Service: catalog.Service{Name: "consul"}}, false), mvcc.Invalid,
 			`Invalid service ID "consul": it is reserved for the servers of the cluster`},
-		{"service with a bad check", r.AddService(ctx, asker, web("w", check.Definition{}), false), mvcc.Invalid, "Invalid check: TTL must be > 0 for TTL checks"},
-		{"service with a script", r.AddService(ctx, asker, web("w", script), false), mvcc.Internal, noScripts},
-		{"service on a port that is none", r.AddService(ctx, asker, check.Registration{Service: catalog.Service{Name: "w", Port: 65536}}, false), mvcc.Invalid,
+		{"service with a bad check", r.AddService(ctx, authorizer, web("w", check.Definition{}), false), mvcc.Invalid, "Invalid check: TTL must be > 0 for TTL checks"},
+		{"service with a script", r.AddService(ctx, authorizer, web("w", script), false), mvcc.Internal, noScripts},
+		{"service on a port that is none", r.AddService(ctx, authorizer, check.Registration{Service: catalog.Service{Name: "w", Port: 65536}}, false), mvcc.Invalid,
 			"Invalid service: port 65536 is not between 0 and 65535"},
-		{"the node's maintenance", r.AddCheck(ctx, asker, ttl("_node_maintenance")), mvcc.Invalid,
+		{"the node's maintenance", r.AddCheck(ctx, authorizer, ttl("_node_maintenance")), mvcc.Invalid,
 			`Invalid check ID "_node_maintenance": it is reserved for maintenance mode, use PUT /v1/agent/maintenance`},
-		{"a service's maintenance", r.AddService(ctx, asker, web("w", ttl("_service_maintenance:w")), false), mvcc.Invalid,
+		{"a service's maintenance", r.AddService(ctx, authorizer, web("w", ttl("_service_maintenance:w")), false), mvcc.Invalid,
 			`Invalid check ID "_service_maintenance:w": it is reserved for maintenance mode, use PUT /v1/agent/service/maintenance/`},
-		{"unknown service", r.RemoveService(ctx, asker, "x"), mvcc.Unknown, noService},
-		{"check without a name", r.AddCheck(ctx, asker, check.Definition{TTL: 1}), mvcc.Invalid, "Missing check name"},
-		{"gossip's check", r.AddCheck(ctx, asker, ttl("serfHealth")), mvcc.Invalid, `Invalid check ID "serfHealth": it is reserved for the cluster`},
-		{"check with a bad status", r.AddCheck(ctx, asker, check.Definition{Name: "c", TTL: 1, Status: "x"}), mvcc.Invalid, "Bad check status"},
-		{"check of an unknown service", r.AddCheck(ctx, asker, check.Definition{Name: "c", TTL: 1, ServiceID: "none"}), mvcc.Unknown, `ServiceID "none" does not exist`},
-		{"script", r.AddCheck(ctx, asker, script), mvcc.Internal, noScripts},
-		{"unknown check", r.RemoveCheck(ctx, asker, "x"), mvcc.Unknown, noCheck},
-		{"update of an unknown check", r.UpdateTTL(ctx, asker, "x", "passing", ""), mvcc.Unknown, noCheck},
-		{"update of another kind", r.UpdateTTL(ctx, asker, "service:web-1", "passing", ""), mvcc.Internal, `CheckID "service:web-1" does not have associated TTL`},
-		{"update to no status", r.UpdateTTL(ctx, asker, "service:web-1", "splendid", ""), mvcc.Invalid, "Invalid check status: 'splendid'"},
+		{"unknown service", r.RemoveService(ctx, authorizer, "x"), mvcc.Unknown, noService},
+		{"check without a name", r.AddCheck(ctx, authorizer, check.Definition{TTL: 1}), mvcc.Invalid, "Missing check name"},
+		{"gossip's check", r.AddCheck(ctx, authorizer, ttl("serfHealth")), mvcc.Invalid, `Invalid check ID "serfHealth": it is reserved for the cluster`},
+		{"check with a bad status", r.AddCheck(ctx, authorizer, check.Definition{Name: "c", TTL: 1, Status: "x"}), mvcc.Invalid, "Bad check status"},
+		{"check of an unknown service", r.AddCheck(ctx, authorizer, check.Definition{Name: "c", TTL: 1, ServiceID: "none"}), mvcc.Unknown, `ServiceID "none" does not exist`},
+		{"script", r.AddCheck(ctx, authorizer, script), mvcc.Internal, noScripts},
+		{"unknown check", r.RemoveCheck(ctx, authorizer, "x"), mvcc.Unknown, noCheck},
+		{"update of an unknown check", r.UpdateTTL(ctx, authorizer, "x", "passing", ""), mvcc.Unknown, noCheck},
+		{"update of another kind", r.UpdateTTL(ctx, authorizer, "service:web-1", "passing", ""), mvcc.Internal, `CheckID "service:web-1" does not have associated TTL`},
+		{"update to no status", r.UpdateTTL(ctx, authorizer, "service:web-1", "splendid", ""), mvcc.Invalid, "Invalid check status: 'splendid'"},
 	} {
 		if c.err == nil || c.err.Error() != c.text || mvcc.CodeOf(c.err) != c.code {
 			t.Errorf("%s: got code %d, %q, want code %d, %q", c.about, mvcc.CodeOf(c.err), c.err, c.code, c.text)
@@ -106,10 +106,10 @@ func TestRegisterAgain(t *testing.T) {
 	add(t, r, reg)
 	extra := ttl("extra")
 	extra.ServiceID = "web-1"
-	if err := r.AddCheck(t.Context(), asker, extra); err != nil {
+	if err := r.AddCheck(t.Context(), authorizer, extra); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.UpdateTTL(t.Context(), asker, "a", "passing", "fine"); err != nil {
+	if err := r.UpdateTTL(t.Context(), authorizer, "a", "passing", "fine"); err != nil {
 		t.Fatal(err)
 	}
 	add(t, r, web("web-1", ttl("a")))
@@ -120,11 +120,11 @@ func TestRegisterAgain(t *testing.T) {
 			t.Errorf("check %s is of service %s with tags %v", c.ID, c.ServiceName, c.ServiceTags)
 		}
 	}
-	if err := r.AddService(t.Context(), asker, web("web-1", ttl("b"), ttl("b")), true); err != nil {
+	if err := r.AddService(t.Context(), authorizer, web("web-1", ttl("b"), ttl("b")), true); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, "replaced", states(r), "b=critical")
-	if err := r.AddService(t.Context(), asker, web("web-1"), true); err != nil {
+	if err := r.AddService(t.Context(), authorizer, web("web-1"), true); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, "replaced by none", states(r), "")
@@ -136,7 +136,7 @@ func TestShapes(t *testing.T) {
 		[]check.Definition{{ID: "mem", Name: "memory", Notes: "by hand", TTL: time.Minute, Status: "warning"}, {ID: "nameless", TTL: time.Minute}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.AddCheck(t.Context(), asker, check.Definition{Name: "api", HTTP: "http://a", Interval: time.Second, Timeout: 200 * time.Millisecond}); err != nil {
+	if err := r.AddCheck(t.Context(), authorizer, check.Definition{Name: "api", HTTP: "http://a", Interval: time.Second, Timeout: 200 * time.Millisecond}); err != nil {
 		t.Fatal(err)
 	}
 	var got []string
@@ -181,10 +181,10 @@ func TestLoadFaults(t *testing.T) {
 		t.Errorf("a script that is allowed in files: %v, %q", err, states(r))
 	}
 	api := check.Definition{Name: "from a client", ScriptArgs: []string{"true"}, Interval: time.Second}
-	if err := r.AddCheck(t.Context(), asker, api); err == nil || !strings.HasPrefix(err.Error(), "Scripts are disabled on this agent from remote calls") {
+	if err := r.AddCheck(t.Context(), authorizer, api); err == nil || !strings.HasPrefix(err.Error(), "Scripts are disabled on this agent from remote calls") {
 		t.Errorf("a script of a client where only files may have them: %v", err)
 	}
-	if err := open(t, Config{EnableScriptChecks: true}).AddCheck(t.Context(), asker, api); err != nil {
+	if err := open(t, Config{EnableScriptChecks: true}).AddCheck(t.Context(), authorizer, api); err != nil {
 		t.Errorf("a script of a client that is allowed: %v", err)
 	}
 }
@@ -206,7 +206,7 @@ func TestReload(t *testing.T) {
 		load([]check.Registration{web("alpha", ttl("alpha-c")), web("beta", ttl("beta-c"))}, ttl("mem"))
 		add(t, r, web("gamma", ttl("gamma-c")))
 		for _, id := range []string{"alpha-c", "gamma-c", "mem"} {
-			if err := r.UpdateTTL(t.Context(), asker, id, "passing", "ok"); err != nil {
+			if err := r.UpdateTTL(t.Context(), authorizer, id, "passing", "ok"); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -220,7 +220,7 @@ func TestReload(t *testing.T) {
 		expect(t, "checks", states(r), "alpha-c=passing gamma-c=passing mem=passing")
 		expect(t, "the catalog", cat.wrote(), "+alpha +delta -beta")
 
-		if err := r.RemoveService(t.Context(), asker, "alpha"); err != nil {
+		if err := r.RemoveService(t.Context(), authorizer, "alpha"); err != nil {
 			t.Fatal(err)
 		}
 		load([]check.Registration{alpha, web("delta")})
@@ -244,7 +244,7 @@ func TestConfigurationWins(t *testing.T) {
 	r := open(t, Config{DataDir: folder})
 	add(t, r, web("web-1", ttl("a")))
 	add(t, r, web("web-2"))
-	if err := r.AddCheck(t.Context(), asker, ttl("mem")); err != nil {
+	if err := r.AddCheck(t.Context(), authorizer, ttl("mem")); err != nil {
 		t.Fatal(err)
 	}
 	again, err := New(Config{Node: testNode, DataDir: folder, Logger: slog.New(slog.DiscardHandler)})
@@ -268,13 +268,13 @@ func TestLimits(t *testing.T) {
 	reg := web("large")
 	reg.Service.Tags = []string{strings.Repeat("x", MaxFileSize)}
 	withDisk := open(t, Config{DataDir: t.TempDir()})
-	if err := withDisk.AddService(t.Context(), asker, reg, false); mvcc.CodeOf(err) != mvcc.TooLarge {
+	if err := withDisk.AddService(t.Context(), authorizer, reg, false); mvcc.CodeOf(err) != mvcc.TooLarge {
 		t.Errorf("a large definition: %v", err)
 	}
 	for i := range MaxServices {
 		r.services[fmt.Sprint(i)] = &service{row: &catalog.Service{ID: fmt.Sprint(i)}}
 	}
-	if err := r.AddService(t.Context(), asker, web("one-more"), false); mvcc.CodeOf(err) != mvcc.TooLarge ||
+	if err := r.AddService(t.Context(), authorizer, web("one-more"), false); mvcc.CodeOf(err) != mvcc.TooLarge ||
 		err.Error() != "10001 services exceed the limit of 10000 per agent" {
 		t.Errorf("too many services: %v", err)
 	}
@@ -303,7 +303,7 @@ func TestProbes(t *testing.T) {
 	for states(r) != "service:web-1=passing" || !strings.Contains(cat.output("service:web-1"), "200 OK") {
 		<-tick.C
 	}
-	if err := r.RemoveService(t.Context(), asker, "web-1"); err != nil {
+	if err := r.RemoveService(t.Context(), authorizer, "web-1"); err != nil {
 		t.Fatal(err)
 	}
 	stop()
@@ -328,17 +328,17 @@ func TestAtOnce(t *testing.T) {
 				id := fmt.Sprint("s", random.IntN(3))
 				switch random.IntN(8) {
 				case 0, 1:
-					r.AddService(ctx, asker, web(id, ttl("c-"+id)), random.IntN(2) == 0)
+					r.AddService(ctx, authorizer, web(id, ttl("c-"+id)), random.IntN(2) == 0)
 				case 2:
-					r.RemoveService(ctx, asker, id)
+					r.RemoveService(ctx, authorizer, id)
 				case 3:
 					d := ttl("n-" + id)
 					d.ServiceID = id
-					r.AddCheck(ctx, asker, d)
+					r.AddCheck(ctx, authorizer, d)
 				case 4:
-					r.RemoveCheck(ctx, asker, "n-"+id)
+					r.RemoveCheck(ctx, authorizer, "n-"+id)
 				case 5, 6:
-					r.UpdateTTL(ctx, asker, "c-"+id, []health.Status{"passing", "warning", "critical"}[random.IntN(3)], fmt.Sprint(random.IntN(9)))
+					r.UpdateTTL(ctx, authorizer, "c-"+id, []health.Status{"passing", "warning", "critical"}[random.IntN(3)], fmt.Sprint(random.IntN(9)))
 				case 7:
 					r.Services()
 					r.Checks()

@@ -81,12 +81,12 @@ func await(t *testing.T, r *Registry) {
 
 func TestDiscardCheckOutputFromNowOn(t *testing.T) {
 	r := open(t, Config{})
-	if err := r.AddCheck(t.Context(), asker, ttl("c")); err != nil {
+	if err := r.AddCheck(t.Context(), authorizer, ttl("c")); err != nil {
 		t.Fatal(err)
 	}
 	output := func(text string) string {
 		t.Helper()
-		if err := r.UpdateTTL(t.Context(), asker, "c", "passing", text); err != nil {
+		if err := r.UpdateTTL(t.Context(), authorizer, "c", "passing", text); err != nil {
 			t.Fatal(err)
 		}
 		return r.Checks()[0].Output

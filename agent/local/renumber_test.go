@@ -50,7 +50,7 @@ func withResults(t *testing.T, list string, inFile bool) (*host, *Registry) {
 		add(t, r, listOf(list))
 	}
 	for _, c := range r.Checks() {
-		_ = r.UpdateTTL(t.Context(), asker, c.ID, health.Passing, "") // UpdateTTL rejects checks that are not TTL checks
+		_ = r.UpdateTTL(t.Context(), authorizer, c.ID, health.Passing, "") // UpdateTTL rejects checks that are not TTL checks
 	}
 	settle(10 * time.Minute)
 	h.hanging.Store(true)
@@ -77,7 +77,7 @@ func TestResultsFollowRenumberedChecks(t *testing.T) {
 				var err error
 				switch how {
 				case "registration":
-					err = r.AddService(t.Context(), asker, edited[0], true)
+					err = r.AddService(t.Context(), authorizer, edited[0], true)
 				case "restart":
 					h.files = edited
 					h.start(t, "1")

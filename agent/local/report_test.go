@@ -103,7 +103,7 @@ func TestReports(t *testing.T) {
 		time.Sleep(2 * FullSyncInterval)
 		expect(t, "what belongs to the cluster", cat.wrote()+log.take(), "")
 		cat.setDown(fmt.Errorf("connection refused"))
-		if err := r.RemoveService(t.Context(), asker, "web-1"); err != nil {
+		if err := r.RemoveService(t.Context(), authorizer, "web-1"); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -129,7 +129,7 @@ func TestReports(t *testing.T) {
 		time.Sleep(10 * FullSyncInterval)
 		expect(t, "kept", cat.wrote(), "")
 		expect(t, "kept, reported once", log.take(), kept+"service=x index=7"+use(useServiceRegister, logForeignKept)+kept+"check=xc index=8"+use(useCheckRegister, logForeignKept))
-		if err := r.RemoveService(t.Context(), asker, "web-1"); err != nil {
+		if err := r.RemoveService(t.Context(), authorizer, "web-1"); err != nil {
 			t.Fatal(err)
 		}
 		expect(t, "our own goes", cat.wrote(), "-web-1")
@@ -173,7 +173,7 @@ func TestDamagedStaysInCatalog(t *testing.T) {
 		expect(t, "registered again", cat.wrote(), "+web-1")
 		time.Sleep(2 * FullSyncInterval)
 		expect(t, "without its check, which goes", cat.wrote(), "-a")
-		if err := again.RemoveService(t.Context(), asker, "web-1"); err != nil {
+		if err := again.RemoveService(t.Context(), authorizer, "web-1"); err != nil {
 			t.Fatal(err)
 		}
 		expect(t, "removed", cat.wrote(), "-web-1")
@@ -196,12 +196,12 @@ func TestRemoveDamaged(t *testing.T) {
 		defer stop()
 		synctest.Wait()
 		cat.wrote()
-		if err := again.RemoveService(t.Context(), asker, "web-1"); err != nil {
+		if err := again.RemoveService(t.Context(), authorizer, "web-1"); err != nil {
 			t.Fatal(err)
 		}
 		expect(t, "the catalog", cat.wrote(), "-web-1")
 		expect(t, "files", listFiles(t, folder), "")
-		if err := again.RemoveService(t.Context(), asker, "web-1"); err == nil {
+		if err := again.RemoveService(t.Context(), authorizer, "web-1"); err == nil {
 			t.Error("it could be removed twice")
 		}
 	})
@@ -210,7 +210,7 @@ func TestRemoveDamaged(t *testing.T) {
 func TestFlaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var turned []string
-		r := open(t, Config{CheckTurned: func(now *health.Check, before health.Status) {
+		r := open(t, Config{CheckStatusChanged: func(now *health.Check, before health.Status) {
 			turned = append(turned, fmt.Sprint(now.ID, " ", before, ">", now.Status))
 		}})
 		begin := time.Now()
@@ -289,8 +289,8 @@ func TestStateOfRemovedCheck(t *testing.T) {
 	for range 50 {
 		add(t, r, web("web-1", ttl("a")))
 		var both sync.WaitGroup
-		both.Go(func() { r.UpdateTTL(t.Context(), asker, "a", "passing", "late") })
-		both.Go(func() { r.RemoveService(t.Context(), asker, "web-1") })
+		both.Go(func() { r.UpdateTTL(t.Context(), authorizer, "a", "passing", "late") })
+		both.Go(func() { r.RemoveService(t.Context(), authorizer, "web-1") })
 		both.Wait()
 		if left := listFiles(t, folder); left != "" {
 			t.Fatalf("left behind: %s", left)

@@ -93,7 +93,7 @@ func TestFirstRunsAreSpread(t *testing.T) {
 					d.TCP, d.ScriptArgs = "", []string{"true"}
 				}
 				if all = append(all, d); !c.reload {
-					if err := r.AddCheck(t.Context(), asker, d); err != nil {
+					if err := r.AddCheck(t.Context(), authorizer, d); err != nil {
 						t.Fatal(err)
 					}
 				}

@@ -80,7 +80,7 @@ func TestWriteExaminesOnlyChangedInstances(t *testing.T) {
 		expectTouched("after a repeated registration", "web-1")
 		add(t, r, web("job", ttl("job")))
 		expectTouched("after a new registration", "job")
-		if err := r.RemoveService(t.Context(), asker, "job"); err != nil {
+		if err := r.RemoveService(t.Context(), authorizer, "job"); err != nil {
 			t.Fatal(err)
 		}
 		expectTouched("after its removal")

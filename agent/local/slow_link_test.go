@@ -64,7 +64,7 @@ func TestFailureDoesNotWaitForALongSync(t *testing.T) {
 				load(c.before, 50*time.Second)
 				expect(t, "before the failure", string(cat.status("a")), string(health.Passing))
 				load(c.after, time.Second)
-				go func() { _ = r.UpdateTTL(t.Context(), asker, "a", health.Critical, "") }()
+				go func() { _ = r.UpdateTTL(t.Context(), authorizer, "a", health.Critical, "") }()
 				settle(2*failuresInterval + 3*slowRoundTrip)
 				expect(t, "during the sync", string(cat.status("a")), string(health.Critical))
 				settle(40 * time.Second)

@@ -142,7 +142,7 @@ func TestHungRegistrationBlocksNoResult(t *testing.T) {
 		moved := web("web-1", ttl("a"))
 		moved.Service.Port = 81
 		registered := make(chan error, 1)
-		go func() { registered <- h.AddService(t.Context(), asker, moved, false) }()
+		go func() { registered <- h.AddService(t.Context(), authorizer, moved, false) }()
 		time.Sleep(time.Minute)
 		if wait := h.DiskWait(); wait != time.Minute {
 			t.Errorf("the reported wait for the disk is %v", wait)

@@ -105,7 +105,7 @@ func TestRebootEndsResults(t *testing.T) {
 			}
 			update(t, r, "failed", health.Critical, "")
 			r.runners.recordResult("probe", health.Passing, "", false)
-			if err := r.SetNodeMaintenance(t.Context(), asker, true, ""); err != nil {
+			if err := r.SetNodeMaintenance(t.Context(), authorizer, true, ""); err != nil {
 				t.Fatal(err)
 			}
 			for range 2 {

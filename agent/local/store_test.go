@@ -61,20 +61,20 @@ func TestRestart(t *testing.T) {
 		{TCP: "a:1", TCPUseTLS: true, Interval: time.Minute},
 	}}
 	add(t, r, full)
-	if err := r.AddCheck(t.Context(), asker, ttl("disk")); err != nil {
+	if err := r.AddCheck(t.Context(), authorizer, ttl("disk")); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.AddCheck(t.Context(), asker, ttl("quiet")); err != nil {
+	if err := r.AddCheck(t.Context(), authorizer, ttl("quiet")); err != nil {
 		t.Fatal(err)
 	}
 	add(t, r, web("gone", ttl("gone")))
-	if err := r.UpdateTTL(t.Context(), asker, "gone", "passing", ""); err != nil {
+	if err := r.UpdateTTL(t.Context(), authorizer, "gone", "passing", ""); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.RemoveService(t.Context(), asker, "gone"); err != nil {
+	if err := r.RemoveService(t.Context(), authorizer, "gone"); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.UpdateTTL(t.Context(), asker, "disk", "warning", "half full"); err != nil {
+	if err := r.UpdateTTL(t.Context(), authorizer, "disk", "warning", "half full"); err != nil {
 		t.Fatal(err)
 	}
 
@@ -138,7 +138,7 @@ func TestFilesOnDisk(t *testing.T) {
 	folder := t.TempDir()
 	r := open(t, Config{DataDir: folder})
 	add(t, r, check.Registration{Service: catalog.Service{Name: "api1"}, Checks: []check.Definition{{TTL: time.Minute}}})
-	if err := r.UpdateTTL(t.Context(), asker, "service:api1", "passing", "ok"); err != nil {
+	if err := r.UpdateTTL(t.Context(), authorizer, "service:api1", "passing", "ok"); err != nil {
 		t.Fatal(err)
 	}
 	for path, part := range map[string]map[string]any{
@@ -315,7 +315,7 @@ func TestFailedWrite(t *testing.T) {
 	}
 	reg := web("web-1", ttl("a"), ttl("b"))
 	reg.Service.Port = 81
-	if err := r.AddService(context.Background(), asker, reg, false); err == nil {
+	if err := r.AddService(context.Background(), authorizer, reg, false); err == nil {
 		t.Fatal("a registration that cannot be kept was confirmed")
 	}
 	expect(t, "checks", states(r), "a=critical")

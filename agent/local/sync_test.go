@@ -30,22 +30,22 @@ func TestSyncOnChange(t *testing.T) {
 		began := time.Now()
 		add(t, r, web("web-1", ttl("a"), ttl("b")))
 		expect(t, "a service with checks", cat.wrote(), "+web-1,a=critical,b=critical")
-		if err := r.AddCheck(t.Context(), asker, ttl("disk")); err != nil {
+		if err := r.AddCheck(t.Context(), authorizer, ttl("disk")); err != nil {
 			t.Fatal(err)
 		}
 		expect(t, "a check of the node", cat.wrote(), "+disk=critical")
 		add(t, r, web("web-1", ttl("a")))
 		expect(t, "the same again", cat.wrote(), "")
-		if err := r.UpdateTTL(t.Context(), asker, "a", health.Passing, "fine"); err != nil {
+		if err := r.UpdateTTL(t.Context(), authorizer, "a", health.Passing, "fine"); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		expect(t, "a status", cat.wrote(), "+a=passing")
-		if err := r.RemoveCheck(t.Context(), asker, "disk"); err != nil {
+		if err := r.RemoveCheck(t.Context(), authorizer, "disk"); err != nil {
 			t.Fatal(err)
 		}
 		expect(t, "a check removed", cat.wrote(), "-disk")
-		if err := r.RemoveService(t.Context(), asker, "web-1"); err != nil {
+		if err := r.RemoveService(t.Context(), authorizer, "web-1"); err != nil {
 			t.Fatal(err)
 		}
 		expect(t, "a service removed, its checks with it", cat.wrote(), "-web-1")
@@ -155,7 +155,7 @@ func TestSyncRetries(t *testing.T) {
 
 		cat.setDown(errors.New("connection refused"))
 		add(t, r, web("web-2"))
-		if err := r.RemoveService(t.Context(), asker, "web-1"); err != nil {
+		if err := r.RemoveService(t.Context(), authorizer, "web-1"); err != nil {
 			t.Errorf("a registration depends on the catalog: %v", err)
 		}
 		expect(t, "while it is down", ids(r), "web-2")
@@ -293,7 +293,7 @@ func TestRefusedEntries(t *testing.T) {
 			if id == "bad" { // a critical one would keep the instances out of the catalog
 				def.Status = health.Passing
 			}
-			if err := r.AddCheck(t.Context(), asker, def); err != nil {
+			if err := r.AddCheck(t.Context(), authorizer, def); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -407,7 +407,7 @@ func TestOutputWaits(t *testing.T) {
 		defer stop()
 		say := func(status health.Status, output string) {
 			t.Helper()
-			if err := r.UpdateTTL(t.Context(), asker, "a", status, output); err != nil {
+			if err := r.UpdateTTL(t.Context(), authorizer, "a", status, output); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
@@ -444,7 +444,7 @@ func TestOutputWaits(t *testing.T) {
 		stop := running(r, cat)
 		defer stop()
 		for _, output := range []string{"one", "two"} {
-			if err := r.UpdateTTL(t.Context(), asker, "a", "passing", output); err != nil {
+			if err := r.UpdateTTL(t.Context(), authorizer, "a", "passing", output); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
@@ -456,7 +456,7 @@ func TestOutputWaits(t *testing.T) {
 func TestDiscardOutput(t *testing.T) {
 	r := open(t, Config{DiscardCheckOutput: true})
 	add(t, r, web("web-1", ttl("a")))
-	if err := r.UpdateTTL(t.Context(), asker, "a", "passing", "secret"); err != nil {
+	if err := r.UpdateTTL(t.Context(), authorizer, "a", "passing", "secret"); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, "output", r.Checks()[0].Output, "")
@@ -482,12 +482,12 @@ func TestSweep(t *testing.T) {
 			stop := running(r, cat)
 			defer stop()
 			synctest.Wait()
-			if err := r.UpdateTTL(t.Context(), asker, "a", "passing", ""); err != nil {
+			if err := r.UpdateTTL(t.Context(), authorizer, "a", "passing", ""); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(10*time.Minute + time.Second)
 			expect(t, c.about+", while it passes", ids(r), "web-1")
-			if err := r.UpdateTTL(t.Context(), asker, "a", "critical", ""); err != nil {
+			if err := r.UpdateTTL(t.Context(), authorizer, "a", "critical", ""); err != nil {
 				t.Fatal(err)
 			}
 			if c.gone == 0 {
@@ -517,7 +517,7 @@ func TestExpiryReachesCatalog(t *testing.T) {
 		time.Sleep(61 * time.Second)
 		expect(t, "expired", cat.output("service:web-1"), "TTL expired")
 		stop()
-		if err := r.AddCheck(t.Context(), asker, ttl("late")); err != nil {
+		if err := r.AddCheck(t.Context(), authorizer, ttl("late")); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -577,7 +577,7 @@ func TestTTLReportWaitsForANewStatus(t *testing.T) {
 				add(t, r, web("a", ttl("up")))
 				time.Sleep(10 * time.Second)
 				began := time.Now()
-				if err := r.UpdateTTL(t.Context(), asker, "up", c.report, "news"); err != nil {
+				if err := r.UpdateTTL(t.Context(), authorizer, "up", c.report, "news"); err != nil {
 					t.Fatal(err)
 				}
 				if waited, listed := time.Since(began), cat.status("up"); waited != c.want || listed != c.listed {

@@ -89,7 +89,7 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 				case "register":
 					add(t, r, reg)
 				case "deregister":
-					err = r.RemoveService(t.Context(), asker, "db")
+					err = r.RemoveService(t.Context(), authorizer, "db")
 				case "file", "plain":
 					h.files = []check.Registration{reg}
 				case "reload":
@@ -144,7 +144,7 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 			expect(t, steps, strings.Join(h.catalog.service("db").Tags, ","), want)
 			settle(2 * FullSyncInterval)
 			expect(t, steps+", later at the agent", strings.Join(r.Services()[0].Tags, ","), want)
-			if err := r.RemoveService(t.Context(), asker, "db"); err != nil {
+			if err := r.RemoveService(t.Context(), authorizer, "db"); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()

@@ -27,10 +27,10 @@ func TestInstanceState(t *testing.T) {
 		up.Status, up.DeregisterCriticalServiceAfter = health.Warning, time.Hour
 		add(t, r, web("web-1", up))
 		add(t, r, web("web-2", ttl("other")))
-		if err := r.AddCheck(t.Context(), asker, check.Definition{ID: "a-disk", Name: "disk", TTL: time.Minute}); err != nil {
+		if err := r.AddCheck(t.Context(), authorizer, check.Definition{ID: "a-disk", Name: "disk", TTL: time.Minute}); err != nil {
 			t.Fatal(err)
 		}
-		if err := r.SetNodeMaintenance(t.Context(), asker, true, "new disk"); err != nil {
+		if err := r.SetNodeMaintenance(t.Context(), authorizer, true, "new disk"); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -55,7 +55,7 @@ func TestInstanceState(t *testing.T) {
 		time.Sleep(time.Minute)
 		update := func(status health.Status, output string) {
 			t.Helper()
-			if err := r.UpdateTTL(t.Context(), asker, "up", status, output); err != nil {
+			if err := r.UpdateTTL(t.Context(), authorizer, "up", status, output); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
@@ -87,7 +87,7 @@ func TestInstanceStateWhileChecksTurn(t *testing.T) {
 		defer close(done)
 		for i := range 2000 {
 			status := []health.Status{health.Passing, health.Critical}[i%2]
-			if err := r.UpdateTTL(t.Context(), asker, "up", status, fmt.Sprint(i)); err != nil {
+			if err := r.UpdateTTL(t.Context(), authorizer, "up", status, fmt.Sprint(i)); err != nil {
 				t.Error(err)
 			}
 		}
@@ -268,10 +268,10 @@ func TestWritesCarryTheTokenOfTheRegistration(t *testing.T) {
 		wrote("start", "node:agent")
 		mine := web("web-1", ttl("up"))
 		mine.Token = "mine"
-		do(r.AddService(t.Context(), asker, mine, false))
+		do(r.AddService(t.Context(), authorizer, mine, false))
 		wrote("an instance with its check", "web-1,up:mine")
 		for _, d := range []check.Definition{{ID: "disk", Name: "disk", TTL: time.Hour, Token: "other"}, ttl("mem")} {
-			do(r.AddCheck(t.Context(), asker, d))
+			do(r.AddCheck(t.Context(), authorizer, d))
 		}
 		wrote("checks", "disk:other mem:default")
 		do(r.UpdateTTL(t.Context(), mvcc.WriteOptions{Token: "caller"}, "up", health.Passing, ""))
@@ -293,7 +293,7 @@ func TestWritesCarryTheTokenOfTheRegistration(t *testing.T) {
 		configured.Token = "file"
 		do(r.Load([]check.Registration{configured, web("web-3")}, nil))
 		wrote("from the configuration", repeated+" web-2,own:file web-3:files")
-		do(r.UpdateTTL(t.Context(), asker, "own", health.Passing, ""))
+		do(r.UpdateTTL(t.Context(), authorizer, "own", health.Passing, ""))
 		wrote("what its check says", "own:file")
 	})
 }
@@ -395,7 +395,7 @@ func TestDenied(t *testing.T) {
 		r := open(t, Config{Tokens: fakeTokens{}, Blocked: func(what, change string) { blocked = append(blocked, what+"."+change) }})
 		defer running(r, cat)()
 		for _, id := range []string{"web-1", "web-2"} {
-			if err := r.AddService(t.Context(), asker, web(id), false); err != nil {
+			if err := r.AddService(t.Context(), authorizer, web(id), false); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -424,7 +424,7 @@ func TestUnknownAgentToken(t *testing.T) {
 		cat := readDenied{newFakeCatalog(), new(atomic.Bool)}
 		cat.denies.Store(true)
 		r := open(t, Config{Tokens: fakeTokens{}})
-		if err := r.AddService(t.Context(), asker, web("web-1"), false); err != nil {
+		if err := r.AddService(t.Context(), authorizer, web("web-1"), false); err != nil {
 			t.Fatal(err)
 		}
 		defer running(r, cat)()

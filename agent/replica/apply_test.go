@@ -31,7 +31,7 @@ const someID = "11111111-2222-4333-8444-555555555555"
 // token "root".
 func newSecuredLeader(t *testing.T) *Store {
 	s := newLeader(t)
-	s.Rights = enforce.New(enforce.Config{Now: time.Now})
+	s.Enforcer = enforce.New(enforce.Config{Now: time.Now})
 	for _, cmd := range []any{
 		acl.NewInstall(0, nil),
 		&acl.Bootstrap{Token: acl.ManagementToken(someID, "root", "", 0)},
@@ -115,7 +115,7 @@ func TestDeniedQueriesAreNotEvaluated(t *testing.T) {
 		}{
 			{mvcc.ReadOptions{}, tree, 0},
 			{mvcc.ReadOptions{Index: 1}, tree, 0},
-			{mvcc.ReadOptions{Past: mvcc.Past{Index: keys}}, tree, 0},
+			{mvcc.ReadOptions{AsOf: mvcc.PointInTime{Index: keys}}, tree, 0},
 			{mvcc.ReadOptions{Token: "guess"}, &kv.List{}, mvcc.Denied},
 		} {
 			const runs = 100
@@ -147,7 +147,7 @@ func TestPurgeDoesNotRevealHiddenKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		for token, want := range map[string]mvcc.Code{"root": mvcc.Compacted, "": 0} {
-			o := mvcc.ReadOptions{Token: token, Past: mvcc.Past{Index: written.Index}}
+			o := mvcc.ReadOptions{Token: token, AsOf: mvcc.PointInTime{Index: written.Index}}
 			if _, _, err := s.Read(t.Context(), o, &kv.List{Prefix: "s"}); mvcc.CodeOf(err) != want {
 				t.Errorf("token %q: got %v, want code %d", token, err, want)
 			}

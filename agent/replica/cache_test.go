@@ -44,7 +44,7 @@ func TestCachedAnswersAreNeverStale(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			want, err := m.View().Answer(q, nil)
+			want, err := m.View().Query(q, nil)
 			if err != nil {
 				t.Fatal(err)
 			}

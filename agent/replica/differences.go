@@ -21,13 +21,13 @@ type pollKey struct {
 // is the encoded query. The differences are computed once and shared by all agents.
 func (s *Store) Differences(query []byte, token string, value any, meta mvcc.Meta, have [16]byte) (rpc.Reply, error) {
 	key, polled := pollKey{query: string(query)}, s.subscriptions.polled
-	if meta.Line != s.epoch+s.Machine.View().Line() {
+	if meta.Epoch != s.epoch+s.Machine.View().Epoch() {
 		key.token = sha256.Sum256([]byte(token))
 	}
-	current := func(v *version) bool { return v.event.Index == meta.Index && v.event.Epoch == meta.Line }
+	current := func(v *version) bool { return v.event.Index == meta.Index && v.event.Epoch == meta.Epoch }
 	v, err := polled.Build(key, current, func() (*version, int, error) {
 		old, _ := polled.Get(key)
-		next, err := successor(old, subscription.Wrap(value), 0, subscription.Event{Index: meta.Index, Epoch: meta.Line})
+		next, err := successor(old, subscription.Wrap(value), 0, subscription.Event{Index: meta.Index, Epoch: meta.Epoch})
 		if err != nil {
 			return nil, 0, err
 		}
@@ -39,7 +39,7 @@ func (s *Store) Differences(query []byte, token string, value any, meta mvcc.Met
 	// The request names the result that the differences start from. All replies to that request that
 	// lead to the same result can therefore replace each other.
 	var reply rpc.Reply
-	copy(reply.Digest[:], v.Sum[:])
+	copy(reply.Digest[:], v.Checksum[:])
 	parts, stream, err := s.differences(v, have)
 	if stream {
 		whole := v.Whole()

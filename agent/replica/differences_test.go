@@ -59,7 +59,7 @@ type webService struct {
 func newWebService(t *testing.T) *webService {
 	rights := hidingRights{revoked: make(chan struct{}), later: make(chan struct{})}
 	w := &webService{t: t, store: newLeader(t), q: &health.ServiceQuery{Service: "web"}, revoke: func() { close(rights.revoked) }}
-	w.store.Rights = Basic{rights}
+	w.store.Enforcer = Basic{rights}
 	var err error
 	if w.query, err = state.EncodeQuery(w.q); err != nil {
 		t.Fatal(err)
@@ -87,9 +87,9 @@ func (w *webService) poll(token string, have *subscription.Result) ([]byte, *sub
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	var sum subscription.Sum
+	var sum subscription.Checksum
 	if have != nil {
-		sum = have.Sum
+		sum = have.Checksum
 	}
 	reply, err := w.store.Differences(w.query, token, value, meta, sum)
 	body := reply.Body
@@ -207,7 +207,7 @@ func (r unhiddenRights) AuthorizeShared(v *state.View, token string, q any) (any
 func TestPollGetsNoDifferencesOfAnInstanceThatCameAndWent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWebService(t)
-		w.store.Rights = unhiddenRights{w.store.Rights}
+		w.store.Enforcer = unhiddenRights{w.store.Enforcer}
 		w.revoke()
 		_, have := w.poll(limitedToken, nil)
 		w.poll("other", nil)
@@ -236,16 +236,16 @@ func TestResultThatIsTooLargeToCacheIsStreamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWebService(t)
 		cached, want := w.poll("a", nil)
-		w.store.subscriptions.whole = cache.New[subscription.Sum, []byte](1, 4*len(cached)-1)
+		w.store.subscriptions.whole = cache.New[subscription.Checksum, []byte](1, 4*len(cached)-1)
 		value, meta, _ := w.store.Read(t.Context(), mvcc.ReadOptions{}, w.q)
-		reply, err := w.store.Differences(w.query, "a", value, meta, subscription.Sum{})
-		if err != nil || reply.Source == nil || reply.Size() != len(cached) || subscription.Sum(reply.Digest[:]) != want.Sum {
+		reply, err := w.store.Differences(w.query, "a", value, meta, subscription.Checksum{})
+		if err != nil || reply.Source == nil || reply.Size() != len(cached) || subscription.Checksum(reply.Digest[:]) != want.Checksum {
 			t.Fatalf("got %+v, %v", reply, err)
 		}
 		if streamed, _ := w.poll("a", nil); !bytes.Equal(streamed, cached) {
 			t.Error("the streamed result differs")
 		}
-		if _, got := w.subscribe("a")(); got.Sum != want.Sum {
+		if _, got := w.subscribe("a")(); got.Checksum != want.Checksum {
 			t.Error("the subscribed result differs")
 		}
 	})

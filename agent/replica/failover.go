@@ -18,9 +18,9 @@ func (s *Store) failOver(ctx context.Context, o mvcc.ReadOptions, q, value any, 
 	found, filtered := s.Failover(ctx, o, query)
 	found.Volatile, meta.Filtered = true, meta.Filtered || filtered
 	// The result comes from another datacenter, so this datacenter's index does not show when it
-	// changes. Caches reuse a result only if its epoch (Line) matches, so a random epoch keeps them
+	// changes. Caches reuse a result only if its epoch matches, so a random epoch keeps them
 	// from reusing this one.
-	meta.Line = rand.Uint64()
+	meta.Epoch = rand.Uint64()
 	return found, meta, ctx.Err()
 }
 

@@ -74,7 +74,7 @@ func identical(a, b any) bool {
 
 // filterAnswer applies f to a, which is a result from the view v. It caches the outcome, so that
 // the filter runs only once for all callers with the same permissions.
-func (s *Store) filterAnswer(v *state.View, a state.Answer, f *aclFilter) filtered {
+func (s *Store) filterAnswer(v *state.View, a state.QueryResult, f *aclFilter) filtered {
 	key, ok := f.cacheKey()
 	if !ok {
 		return f.run(a.Value)
@@ -82,7 +82,7 @@ func (s *Store) filterAnswer(v *state.View, a state.Answer, f *aclFilter) filter
 	current := func(c cachedAnswer) bool { return c.isCurrent(v, a.Changed) }
 	c, _ := s.answers.Build(key, current, func() (cachedAnswer, int, error) {
 		result := f.run(a.Value)
-		return cachedAnswer{state.Answer{Value: result, Changed: a.Changed}, v.Line()}, len(key) + state.AnswerSize(result.value), nil
+		return cachedAnswer{state.QueryResult{Value: result, Changed: a.Changed}, v.Epoch()}, len(key) + state.QueryResultSize(result.value), nil
 	})
 	return c.Value.(filtered)
 }

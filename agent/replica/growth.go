@@ -64,7 +64,7 @@ func (s *Store) headroom(v *state.View) headroom {
 	g := &s.growth
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if first := g.checked.IsZero() || g.epoch != v.Line(); first || time.Since(g.checked) >= memoryInterval {
+	if first := g.checked.IsZero() || g.epoch != v.Epoch(); first || time.Since(g.checked) >= memoryInterval {
 		s.measureMemory(v, first)
 	}
 	g.oversized = g.oversized && v.Bytes() >= g.lowest.Data()
@@ -87,7 +87,7 @@ func (s *Store) headroom(v *state.View) headroom {
 // first call, and on the first call after a snapshot restore. The caller must hold s.growth.mu.
 func (s *Store) measureMemory(v *state.View, first bool) {
 	g, previous := &s.growth, s.growth.lowest
-	g.checked, g.epoch = time.Now(), v.Line()
+	g.checked, g.epoch = time.Now(), v.Epoch()
 	g.own, g.lowest = s.Memory()
 	if first || g.lowest.Bytes < previous.Bytes {
 		// The data can be well above its size limit only if it was written by a release without

@@ -104,7 +104,7 @@ func (s *Store) bootstrapACL(ctx context.Context, c *acl.Bootstrap, r request) (
 func (s *Store) login(ctx context.Context, c *acl.Login, r request) (state.Result, error) {
 	held, cancel := context.WithTimeout(ctx, s.Hold)
 	defer cancel()
-	create, err := s.Rights.Login(held, s.Machine.View(), c)
+	create, err := s.Enforcer.Login(held, s.Machine.View(), c)
 	if err != nil {
 		return state.Result{}, err
 	}

@@ -12,7 +12,7 @@ func (s *Store) MayOperate(token string, changes bool) error {
 	if changes {
 		return s.mayApply(token, &state.SetAutopilot{})
 	}
-	_, err := s.Rights.Read(s.Machine.View(), token, &state.Autopilot{})
+	_, err := s.Enforcer.Read(s.Machine.View(), token, &state.Autopilot{})
 	return err
 }
 
@@ -21,7 +21,7 @@ func (s *Store) MayOperate(token string, changes bool) error {
 func (s *Store) MayReplace(token string) error { return s.mayApply(token, &acl.SetToken{}) }
 
 func (s *Store) mayApply(token string, cmd any) error {
-	refusal := s.Rights.Write(s.Machine.View(), token, cmd)
+	refusal := s.Enforcer.Write(s.Machine.View(), token, cmd)
 	if refusal == nil {
 		return nil
 	}

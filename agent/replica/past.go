@@ -13,14 +13,14 @@ func (s *Store) readPast(ctx context.Context, o mvcc.ReadOptions, q any) (any, m
 	if err != nil {
 		return nil, meta, err
 	}
-	then, index, err := view.Past(o.Past, s.Now())
-	if mvcc.CodeOf(err) == mvcc.Compacted && !o.Past.Here && s.Elsewhere != nil {
+	then, index, err := view.AsOf(o.AsOf, s.Now())
+	if mvcc.CodeOf(err) == mvcc.Compacted && !o.AsOf.Here && s.Elsewhere != nil {
 		if value, meta, failure := s.Elsewhere(ctx, o, q); failure == nil || mvcc.CodeOf(failure) == mvcc.Denied {
 			return value, meta, failure
 		}
 	}
 	if err == nil {
-		then, err = s.Rights.ConcealPast(then, o.Token)
+		then, err = s.Enforcer.ConcealHistory(then, o.Token)
 	}
 	if err != nil {
 		return nil, meta, err
@@ -29,13 +29,13 @@ func (s *Store) readPast(ctx context.Context, o mvcc.ReadOptions, q any) (any, m
 	if err != nil {
 		return nil, meta, err
 	}
-	value, removed, err := then.AnswerFiltered(allowed, filter.function())
+	value, removed, err := then.QueryFiltered(allowed, filter.function())
 	if err != nil {
 		return nil, meta, err
 	}
-	// Caches identify a result by its index and its epoch (Line). A random epoch keeps them from
+	// Caches identify a result by its index and its epoch. A random epoch keeps them from
 	// mistaking this past result for the current one.
-	meta.Index, meta.Line, meta.Filtered = index, rand.Uint64(), removed
+	meta.Index, meta.Epoch, meta.Filtered = index, rand.Uint64(), removed
 	meta.Generation, meta.Lineage = s.Machine.Describe(view)
 	return value, meta, nil
 }

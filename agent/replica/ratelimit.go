@@ -81,7 +81,7 @@ func (s *Store) admitCommand(o mvcc.WriteOptions, origin mvcc.Origin, cmd any) e
 func (s *Store) callerOf(r callers.Request) fair.Caller {
 	view := s.Machine.View()
 	r = r.In(view.Catalog)
-	if s.Rights == withoutACLs {
+	if s.Enforcer == withoutACLs {
 		r.Token = ""
 	}
 	if r.Token == "" {

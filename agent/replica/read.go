@@ -61,7 +61,7 @@ func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 			return value, meta, err
 		}
 	}
-	if o.Past.Asked() {
+	if o.AsOf.Asked() {
 		return s.readPast(ctx, o, q)
 	}
 	if value, meta, err := s.readStored(ctx, &o, q); value != nil || err != nil {
@@ -89,7 +89,7 @@ func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 // wait implements blocking queries. It returns when the result's index exceeds the caller's,
 // the caller's permissions change, the wait time elapses, or this server lags.
 func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state.View, meta mvcc.Meta) (any, mvcc.Meta, error) {
-	aclChanged, end := s.Rights.Follow(view, o.Token, q)
+	aclChanged, end := s.Enforcer.Follow(view, o.Token, q)
 	defer end()
 	timer, deadline := time.NewTimer(o.Wait), time.Now().Add(o.Wait)
 	defer timer.Stop()
@@ -116,7 +116,7 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		}
 		// Decide whether the result has changed. A snapshot restore, which changes the epoch,
 		// always counts as a change, because the indexes before and after it cannot be compared.
-		news := (view.News(allowed, a, o.Index, missing) && !state.Unchanged(allowed, known, a.Value)) || (woken && view.Line() != epoch)
+		news := (view.Changed(allowed, a, o.Index, missing) && !state.Unchanged(allowed, known, a.Value)) || (woken && view.Epoch() != epoch)
 		if expired || news {
 			value, meta := s.respond(view, a, filter, meta)
 			return value, meta, nil
@@ -127,7 +127,7 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 				timer.Reset(min(pause, time.Until(deadline)))
 			}
 		}
-		missing, epoch = a.Missing, view.Line()
+		missing, epoch = a.Missing, view.Epoch()
 		// Remember the result, so that a later write that leaves it equal does not end the query.
 		// Do not remember a result that is older than the caller's index, because the caller has
 		// seen a different one. Do not remember a result of a type that cannot be compared either,
@@ -206,7 +206,7 @@ func isClosed(ch <-chan struct{}) bool {
 // awaitACL waits until the leader of a new cluster has created the initial tokens. It reports
 // whether a denied request should be authorized again.
 func (s *Store) awaitACL(ctx context.Context) bool {
-	if s.Rights == withoutACLs {
+	if s.Enforcer == withoutACLs {
 		return false // even without ACLs, a znode's own ACL can deny
 	}
 	if s.aclReady.Load() || s.Secondary != nil { // a secondary datacenter creates no initial tokens
@@ -224,12 +224,12 @@ func (s *Store) awaitACL(ctx context.Context) bool {
 }
 
 // respond applies the caller's ACL filter, which may be nil, and completes the metadata.
-func (s *Store) respond(view *state.View, a state.Answer, f *aclFilter, meta mvcc.Meta) (any, mvcc.Meta) {
-	meta.Index, meta.Line = a.Index, s.epoch+view.Line()
+func (s *Store) respond(view *state.View, a state.QueryResult, f *aclFilter, meta mvcc.Meta) (any, mvcc.Meta) {
+	meta.Index, meta.Epoch = a.Index, s.epoch+view.Epoch()
 	meta.Generation, meta.Lineage = s.Machine.Describe(view)
 	if f != nil {
 		shown := s.filterAnswer(view, a, f)
-		meta.Line, meta.Filtered = f.epoch(meta.Line, shown.untouched), shown.removed
+		meta.Epoch, meta.Filtered = f.epoch(meta.Epoch, shown.untouched), shown.removed
 		if !shown.untouched {
 			a.Value = shown.value
 		}

@@ -23,7 +23,7 @@ func TestConsistentReadNeedsAQuorumDuringTheLease(t *testing.T) {
 		first, second, stop := newPair(t, nil, 1)
 		defer stop()
 		synctest.Wait()
-		nonce, _ := second.Node.Fresh()
+		nonce, _ := second.Node.Uninitialized()
 		if err := errors.Join(second.Node.Admit(nonce), first.Node.AddVoter(t.Context(), "b")); err != nil {
 			t.Fatal(err)
 		}

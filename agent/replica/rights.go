@@ -41,9 +41,9 @@ type Enforcer interface {
 	// MayWait reports whether AuthorizeShared may block, because another datacenter must resolve
 	// the token.
 	MayWait(v *state.View, token string, q any) bool
-	// ConcealPast removes from an earlier view the values that were gone before the caller could
+	// ConcealHistory removes from an earlier view the values that were gone before the caller could
 	// read them.
-	ConcealPast(then *state.View, token string) (*state.View, error)
+	ConcealHistory(then *state.View, token string) (*state.View, error)
 	// FilterResult removes what a caller may not read from the result of a command.
 	FilterResult(v *state.View, token string, cmd any, result state.Result) state.Result
 }
@@ -60,8 +60,8 @@ func (e Basic) AuthorizeShared(v *state.View, token string, q any) (any, filter,
 // MayWait returns false.
 func (Basic) MayWait(*state.View, string, any) bool { return false }
 
-// ConcealPast conceals nothing.
-func (Basic) ConcealPast(then *state.View, _ string) (*state.View, error) { return then, nil }
+// ConcealHistory conceals nothing.
+func (Basic) ConcealHistory(then *state.View, _ string) (*state.View, error) { return then, nil }
 
 // FilterResult removes nothing.
 func (Basic) FilterResult(_ *state.View, _ string, _ any, r state.Result) state.Result { return r }
@@ -69,7 +69,7 @@ func (Basic) FilterResult(_ *state.View, _ string, _ any, r state.Result) state.
 // authorize returns the query to evaluate for a caller, and the filter for its result, which may be
 // nil. Every read passes through it before it is evaluated.
 func (s *Store) authorize(v *state.View, token string, q any) (any, *aclFilter, error) {
-	q, f, visibility, err := s.Rights.AuthorizeShared(v, token, q)
+	q, f, visibility, err := s.Enforcer.AuthorizeShared(v, token, q)
 	if f == nil || err != nil {
 		return q, nil, err
 	}
@@ -77,7 +77,7 @@ func (s *Store) authorize(v *state.View, token string, q any) (any, *aclFilter, 
 }
 
 func (s *Store) filterResult(r request, result state.Result) state.Result {
-	return s.Rights.FilterResult(s.Machine.View(), r.token, r.cmd, result)
+	return s.Enforcer.FilterResult(s.Machine.View(), r.token, r.cmd, result)
 }
 
 // Reset lets an operator with access to the leader's disk repeat the ACL bootstrap.

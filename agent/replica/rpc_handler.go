@@ -90,7 +90,7 @@ func (h *RPCHandler) Query(ctx context.Context, r *rpc.QueryRequest, send func(r
 
 // differences serves [method.Differences] and [method.ListDifferences].
 func (h *RPCHandler) differences(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
-	var have subscription.Sum
+	var have subscription.Checksum
 	query := body[copy(have[:], body):]
 	return h.read(ctx, r, query, func(query []byte, q any, meta mvcc.Meta, value any) (rpc.Reply, error) {
 		if _, ok := q.(*health.ServiceQuery); !ok && !state.HasListDiffs(q) {
@@ -112,7 +112,7 @@ func (h *RPCHandler) read(ctx context.Context, r *rpc.QueryRequest, query []byte
 	}
 	o := r.Options
 	o.Token = r.Token
-	o.Past.Here = r.Forwarded
+	o.AsOf.Here = r.Forwarded
 	observe := subscription.ObserverOf(ctx)
 	observe(q, o.Index > 0, true)
 	defer observe(q, o.Index > 0, false)
@@ -123,7 +123,7 @@ func (h *RPCHandler) read(ctx context.Context, r *rpc.QueryRequest, query []byte
 	if err != nil {
 		return err
 	}
-	if (rpc.Stamp{Index: meta.Index, Line: meta.Line}) == r.Have && !state.Mortal(value) {
+	if (rpc.Stamp{Index: meta.Index, Epoch: meta.Epoch}) == r.Have && !state.HasTTL(value) {
 		return send(rpc.Reply{Meta: meta, Same: true})
 	}
 	reply, err := encode(query, q, meta, value)
@@ -137,15 +137,15 @@ func (h *RPCHandler) read(ctx context.Context, r *rpc.QueryRequest, query []byte
 // encode encodes the result of any query. A large result is either shared through the cache or
 // streamed, so that the server never holds a copy of it for each caller.
 func (h *RPCHandler) encode(query []byte, q any, meta mvcc.Meta, value any) (rpc.Reply, error) {
-	write := func(w io.Writer) error { return state.WriteAnswer(w, value) }
+	write := func(w io.Writer) error { return state.WriteQueryResult(w, value) }
 	if !state.ServerCacheable(q) || len(query) > maxEncodedQuery {
 		return rpc.NewReply(write, 0)
 	}
-	current := func(e encodedAnswer) bool { return e.index == meta.Index && e.epoch == meta.Line }
+	current := func(e encodedAnswer) bool { return e.index == meta.Index && e.epoch == meta.Epoch }
 	e, err := h.encoded.Build(string(query), current, func() (encodedAnswer, int, error) {
 		reply, err := rpc.NewReply(write, h.encoded.Largest()-len(query))
 		// A streamed reply is larger than the cache's largest entry, so the cache does not store it.
-		return encodedAnswer{meta.Index, meta.Line, reply}, len(query) + reply.Size(), err
+		return encodedAnswer{meta.Index, meta.Epoch, reply}, len(query) + reply.Size(), err
 	})
 	return e.reply, err
 }

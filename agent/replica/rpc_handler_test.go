@@ -39,7 +39,7 @@ func TestLargeResultIsCachedOrStreamed(t *testing.T) {
 		} else if &first.Body[0] != &second.Body[0] {
 			t.Errorf("%s: each caller got its own copy", name)
 		}
-		if want, _ := state.EncodeAnswer(c.value); err != nil || !bytes.Equal(body.Bytes(), want) {
+		if want, _ := state.EncodeQueryResult(c.value); err != nil || !bytes.Equal(body.Bytes(), want) {
 			t.Errorf("%s: the body differs: %v", name, err)
 		}
 		if c.streamed && h.encoded.Len() > 0 {

@@ -49,8 +49,8 @@ type Config struct {
 	Elsewhere func(context.Context, mvcc.ReadOptions, any) (any, mvcc.Meta, error)
 	// Failover executes a prepared query in other datacenters. It may be nil.
 	Failover func(context.Context, mvcc.ReadOptions, *prepared.Query) (found *prepared.Found, filtered bool)
-	// Rights enforces ACLs. Nil allows every request.
-	Rights Enforcer
+	// Enforcer enforces ACLs. Nil allows every request.
+	Enforcer Enforcer
 	// Secondary handles the ACL requests that belong to the primary datacenter. It is nil unless
 	// ACLs are enabled and this is a secondary datacenter.
 	Secondary Secondary
@@ -144,8 +144,8 @@ type Store struct {
 
 // New returns a Store that serves requests from the state machine and the Raft node in cfg.
 func New(cfg Config) *Store {
-	if cfg.Rights == nil {
-		cfg.Rights = withoutACLs
+	if cfg.Enforcer == nil {
+		cfg.Enforcer = withoutACLs
 	}
 	if cfg.Measure == nil {
 		cfg.Measure = func(any, time.Time) {}

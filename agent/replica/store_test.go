@@ -223,7 +223,7 @@ func TestWaitingReaderIsNotAnsweredFromAStateThatDiffers(t *testing.T) {
 				}
 			}()
 		}
-		if _, err := b.Apply(t.Context(), mvcc.WriteOptions{}, &state.CheckHash{Index: index, Hash: mvcc.Sum{Lo: 1}}); err != nil {
+		if _, err := b.Apply(t.Context(), mvcc.WriteOptions{}, &state.CheckHash{Index: index, Hash: mvcc.Hash{Lo: 1}}); err != nil {
 			t.Fatal(err)
 		}
 		set(t, b, "k", "2")
@@ -547,7 +547,7 @@ func TestModesOfALeader(t *testing.T) {
 					t.Fatalf("got %+v, %v", e, err)
 				}
 				want := mvcc.Meta{Index: e.ModifyIndex, KnownLeader: true, Mode: c.want, Generation: mvcc.Generation{Known: true}}
-				if meta.Line = 0; meta != want {
+				if meta.Epoch = 0; meta != want {
 					t.Errorf("got %+v, want %+v", meta, want)
 				}
 			})

@@ -141,7 +141,7 @@ func (s *Store) answerStored(o mvcc.ReadOptions, q any) (any, mvcc.Meta) {
 	if err != nil || (o.MaxStale > 0 && age > o.MaxStale) {
 		return nil, mvcc.Meta{}
 	}
-	a, err := view.Answer(allowed, nil)
+	a, err := view.Query(allowed, nil)
 	if err != nil {
 		return nil, mvcc.Meta{}
 	}
@@ -152,9 +152,9 @@ func (s *Store) answerStored(o mvcc.ReadOptions, q any) (any, mvcc.Meta) {
 	if !findsAny(value) {
 		return nil, mvcc.Meta{}
 	}
-	// Caches identify a result by its index and its epoch (Line). A random epoch keeps them from
+	// Caches identify a result by its index and its epoch. A random epoch keeps them from
 	// mistaking this result, which may be uncommitted, for a committed one with the same index.
-	meta.Line = rand.Uint64()
+	meta.Epoch = rand.Uint64()
 	return value, meta
 }
 

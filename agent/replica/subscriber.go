@@ -49,7 +49,7 @@ type follower struct {
 	grant      *grant
 	// have and changed are the checksum and the last-modified index of the result that the client
 	// agent has. changed is zero until this server has sent a result.
-	have     subscription.Sum
+	have     subscription.Checksum
 	changed  uint64
 	filtered bool
 	due      bool // guarded by subscriber.mu
@@ -292,7 +292,7 @@ func (b *subscriber) refresh(f *follower, token, query string, q any) {
 func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 	s := b.store
 	view := s.Machine.View()
-	if s.Rights.MayWait(view, token, q) {
+	if s.Enforcer.MayWait(view, token, q) {
 		return errDeclined // waiting would delay the subscription's other queries
 	}
 	if grants, ok := q.(*acl.GrantsQuery); ok && grants.Accessor != "" {
@@ -302,7 +302,7 @@ func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 	if err != nil {
 		return err
 	}
-	permissions, release := s.Rights.Follow(view, token, q)
+	permissions, release := s.Enforcer.Follow(view, token, q)
 	if isClosed(permissions) {
 		release()
 		return errDeclined // the token has just expired
@@ -317,7 +317,7 @@ func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 		f.topic = s.subscriptions.join(key, q, f)
 	}
 	v, err := s.currentVersion(f.topic, view, token, filter)
-	if err != nil || (v.Sum == f.have && v.event.Changed == f.changed && v.event.Filtered == f.filtered) {
+	if err != nil || (v.Checksum == f.have && v.event.Changed == f.changed && v.event.Filtered == f.filtered) {
 		return err
 	}
 	parts, stream, err := s.differences(v, f.have)
@@ -326,7 +326,7 @@ func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 	}
 	event := v.event
 	event.Number, event.Parts = f.number, parts
-	f.have, f.changed, f.filtered = v.Sum, event.Changed, event.Filtered
+	f.have, f.changed, f.filtered = v.Checksum, event.Changed, event.Filtered
 	if stream {
 		b.out.Stream(&event, v.Whole())
 	} else {

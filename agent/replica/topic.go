@@ -17,7 +17,7 @@ import (
 type subscriptions struct {
 	// whole caches complete encoded results by their checksum, for agents to which no differences
 	// can be sent.
-	whole *cache.Cache[subscription.Sum, []byte]
+	whole *cache.Cache[subscription.Checksum, []byte]
 	// retired holds the last unfiltered result of each query that has lost all of its subscribers.
 	// If all agents reconnect at once, they can therefore still receive differences instead of
 	// whole results.
@@ -32,7 +32,7 @@ type subscriptions struct {
 }
 
 func (all *subscriptions) init(pool *cache.Pool) {
-	all.whole = cache.New[subscription.Sum, []byte](maxAnswers, maxWholeBytes).Join(pool)
+	all.whole = cache.New[subscription.Checksum, []byte](maxAnswers, maxWholeBytes).Join(pool)
 	all.retired = cache.New[string, *version](maxAnswers, maxRetiredBytes).Join(pool)
 	all.polled = cache.New[pollKey, *version](maxAnswers, maxAnswerBytes).Join(pool)
 	all.open, all.topics = map[[16]byte]*subscriber{}, map[topicKey]*topic{}
@@ -83,7 +83,7 @@ func (v *version) size() int { return 2*v.Bytes + topicEntryBytes*v.Len() + step
 
 // step is the difference from one result to the next.
 type step struct {
-	from       subscription.Sum
+	from       subscription.Checksum
 	difference []byte
 }
 
@@ -192,7 +192,7 @@ func (s *Store) nextVersion(t *topic, view *state.View, f *aclFilter, watch *mvc
 		return nil, errDeclined
 	}
 	return successor(t.version, value, view.Index, subscription.Event{
-		Kind: subscription.Changed, Index: a.Index, Changed: a.Changed, Epoch: meta.Line, Filtered: meta.Filtered,
+		Kind: subscription.Changed, Index: a.Index, Changed: a.Changed, Epoch: meta.Epoch, Filtered: meta.Filtered,
 	})
 }
 
@@ -209,14 +209,14 @@ func successor(old *version, value any, viewIndex uint64, event subscription.Eve
 	next := &version{Result: result, viewIndex: viewIndex, event: event}
 	switch {
 	case old.Result == nil: // no earlier result to compute a difference from
-	case old.Sum == result.Sum:
+	case old.Checksum == result.Checksum:
 		next.steps = old.steps
 	case difference.Size() < result.Bytes:
 		encoded, err := difference.Encode()
 		if err != nil {
 			return nil, err
 		}
-		next.steps = append(slices.Clone(recentSteps(old.steps, result.Len())), step{old.Sum, encoded})
+		next.steps = append(slices.Clone(recentSteps(old.steps, result.Len())), step{old.Checksum, encoded})
 	}
 	return next, nil
 }
@@ -262,8 +262,8 @@ func stepBytes(steps []step) (n int) {
 // reach back to the subscriber's result, or the changes together are not smaller than the whole
 // result. If that whole result is too large to be cached, differences only sets stream, and the
 // caller must stream v.Whole(). Otherwise the server would hold a copy for each agent.
-func (s *Store) differences(v *version, have subscription.Sum) (parts [][]byte, stream bool, err error) {
-	if have == v.Sum {
+func (s *Store) differences(v *version, have subscription.Checksum) (parts [][]byte, stream bool, err error) {
+	if have == v.Checksum {
 		return nil, false, nil
 	}
 	for i, first := range slices.Backward(v.steps) {
@@ -278,7 +278,7 @@ func (s *Store) differences(v *version, have subscription.Sum) (parts [][]byte, 
 	if v.Whole().Size() > s.subscriptions.whole.Largest() {
 		return nil, true, nil
 	}
-	whole, err := s.subscriptions.whole.Build(v.Sum, func([]byte) bool { return true }, func() ([]byte, int, error) {
+	whole, err := s.subscriptions.whole.Build(v.Checksum, func([]byte) bool { return true }, func() ([]byte, int, error) {
 		encoded, err := v.Whole().Encode()
 		return encoded, len(encoded), err
 	})

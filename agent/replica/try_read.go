@@ -18,14 +18,14 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 	}
 	// Leave rate-limited reads to Read. If TryRead charged the limit and then failed, the query
 	// would be charged twice.
-	if o.Mode != mvcc.Stale || o.Index > 0 || o.Past.Asked() || s.limits.read.Limited() {
+	if o.Mode != mvcc.Stale || o.Index > 0 || o.AsOf.Asked() || s.limits.read.Limited() {
 		return nil, meta, false
 	}
 	if mvcc.CheckDatacenter(o.Datacenter, s.Datacenter) != nil || state.Prepare(q) != nil || s.Trusted() != nil || !s.caughtUp.Load() {
 		return nil, meta, false
 	}
 	view, meta := s.staleView(o.MaxStale)
-	if view == nil || s.Rights.MayWait(view, o.Token, q) {
+	if view == nil || s.Enforcer.MayWait(view, o.Token, q) {
 		return nil, meta, false
 	}
 	allowed, filter, err := s.authorize(view, o.Token, q)
@@ -43,22 +43,22 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 // answerFromMemory returns the unfiltered result of a query that TryRead supports. The result for a
 // service must be in the cache, and so must its filtered form if f is not nil. Building or filtering
 // that result takes milliseconds if the service is large.
-func (s *Store) answerFromMemory(view *state.View, q any, f *aclFilter) (state.Answer, bool) {
+func (s *Store) answerFromMemory(view *state.View, q any, f *aclFilter) (state.QueryResult, bool) {
 	if _, isNode := q.(*catalog.NodeQuery); isNode {
-		a, err := view.Answer(q, nil)
+		a, err := view.Query(q, nil)
 		return a, err == nil
 	}
 	key, _ := state.CacheKey(q)
 	index, _ := view.IndexOf(q, nil)
 	cached, ok := s.answers.Get(key)
 	if !ok || !cached.isCurrent(view, index) {
-		return state.Answer{}, false
+		return state.QueryResult{}, false
 	}
 	if f != nil {
 		key, _ = f.cacheKey()
 		if filtered, ok := s.answers.Get(key); !ok || !filtered.isCurrent(view, index) {
-			return state.Answer{}, false
+			return state.QueryResult{}, false
 		}
 	}
-	return view.Tell(cached.Answer), true
+	return view.WithIndex(cached.QueryResult), true
 }

@@ -49,25 +49,25 @@ func TestTryRead(t *testing.T) {
 		"a cached service": {options: stale, query: web, want: true},
 		"a node":           {options: stale, query: &catalog.NodeQuery{Name: "host"}, want: true},
 		"a filtered service": {stale, web, func(t *testing.T, s *Store) {
-			s.Rights = scriptedRights{}
+			s.Enforcer = scriptedRights{}
 			_, _, _ = s.Read(t.Context(), stale, web) // caches the filtered result
 		}, true},
 
 		"an uncached service":   {options: stale, query: &health.ServiceQuery{Service: "db"}},
 		"a changed service":     {stale, web, func(t *testing.T, s *Store) { registerWeb(t, s, 81) }, false},
-		"an unfiltered service": {stale, web, func(_ *testing.T, s *Store) { s.Rights = scriptedRights{} }, false},
+		"an unfiltered service": {stale, web, func(_ *testing.T, s *Store) { s.Enforcer = scriptedRights{} }, false},
 		"a diverged state": {stale, web, func(t *testing.T, s *Store) {
-			_, _ = apply(t.Context(), s, &state.CheckHash{Index: s.Machine.View().Index, Hash: mvcc.Sum{Lo: 1}})
+			_, _ = apply(t.Context(), s, &state.CheckHash{Index: s.Machine.View().Index, Hash: mvcc.Hash{Lo: 1}})
 		}, false},
 		"a prepared query":   {options: stale, query: &prepared.Execute{Name: "web"}},
 		"the default mode":   {query: web},
 		"a blocking query":   {options: mvcc.ReadOptions{Mode: mvcc.Stale, Index: 1}, query: web},
-		"a point in time":    {options: mvcc.ReadOptions{Mode: mvcc.Stale, Past: mvcc.Past{Index: 1}}, query: web},
+		"a point in time":    {options: mvcc.ReadOptions{Mode: mvcc.Stale, AsOf: mvcc.PointInTime{Index: 1}}, query: web},
 		"another datacenter": {options: mvcc.ReadOptions{Mode: mvcc.Stale, Datacenter: "far"}, query: web},
 		"a rate limit":       {stale, web, func(_ *testing.T, s *Store) { s.SetLimits(Permissive, 100, 100) }, false},
 		"a starting server":  {stale, web, func(_ *testing.T, s *Store) { s.caughtUp.Store(false) }, false},
-		"a denied token":     {stale, web, func(_ *testing.T, s *Store) { s.Rights = scriptedRights{denies: true} }, false},
-		"a token that waits": {stale, web, func(_ *testing.T, s *Store) { s.Rights = scriptedRights{mayWait: true} }, false},
+		"a denied token":     {stale, web, func(_ *testing.T, s *Store) { s.Enforcer = scriptedRights{denies: true} }, false},
+		"a token that waits": {stale, web, func(_ *testing.T, s *Store) { s.Enforcer = scriptedRights{mayWait: true} }, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newLeader(t)

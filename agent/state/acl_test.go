@@ -22,15 +22,15 @@ func TestTokensInArchives(t *testing.T) {
 	m.Apply(entry(t, 1, acl.NewInstall(1, &management)))
 	m.Apply(entry(t, 2, &acl.SetRole{Role: acl.Role{ID: "r", Name: "ops"}, Create: true}))
 	var archive, printed bytes.Buffer
-	if _, err := WriteArchive(&archive, m.View(), ArchiveMeta{}); err != nil {
+	if _, err := WriteSnapshotFile(&archive, m.View(), SnapshotFileMeta{}); err != nil {
 		t.Fatal(err)
 	}
-	_, v, err := VerifyArchive(&archive, nil)
+	_, v, err := VerifySnapshotFile(&archive, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	mustEqual(t, "from the archive", v, m.View())
-	if a, err := v.ACL.Asker(aclSecret, 2, acl.Scope{}); err != nil || !a.Decide(acl.ACL, "", acl.Write).Allowed {
+	if a, err := v.ACL.Authorizer(aclSecret, 2, acl.Scope{}); err != nil || !a.Decide(acl.ACL, "", acl.Write).Allowed {
 		t.Errorf("the restored token cannot manage: %v", err)
 	}
 	if err := v.WriteJSON(&printed); err != nil {

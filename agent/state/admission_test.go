@@ -101,10 +101,10 @@ func TestRepeatedReadsAreBounded(t *testing.T) {
 		txn, watch := &health.Transaction{}, &health.Changes{}
 		for _, prefix := range c.prefixes {
 			txn.Ops = append(txn.Ops, health.TxnOp{KV: &kv.TxnOp{Verb: kv.VerbGetTree, Key: prefix}})
-			watch.Of = append(watch.Of, health.Followed{Kind: health.FollowPrefix, Name: prefix})
+			watch.Of = append(watch.Of, health.Watched{Kind: health.WatchPrefix, Name: prefix})
 		}
 		check := func(m *Machine, q any, want mvcc.Code) {
-			if _, err := m.View().Answer(q, nil); mvcc.CodeOf(err) != want {
+			if _, err := m.View().Query(q, nil); mvcc.CodeOf(err) != want {
 				t.Errorf("%T with %d prefixes: got %v, want code %d", q, len(c.prefixes), err, want)
 			}
 		}

@@ -37,11 +37,11 @@ func newRepeatBudget(reads int) *repeatBudget {
 
 func (b *repeatBudget) add(id rowVersion, row any) {
 	if b.seen[id] {
-		b.excess += AnswerSize(row)
+		b.excess += QueryResultSize(row)
 		return
 	}
 	b.seen[id] = true
-	b.excess -= AnswerSize(row)
+	b.excess -= QueryResultSize(row)
 }
 
 // addResults charges the results of one transaction operation to the budget, and reports whether
@@ -148,7 +148,7 @@ func (v *View) admitRegister(c *health.Register) error {
 	copied := 0
 	for i := range c.Checks {
 		if id := c.Checks[i].ServiceID; c.Service != nil && c.Service.ID == id {
-			copied += AnswerSize(c.Service.Tags)
+			copied += QueryResultSize(c.Service.Tags)
 		} else {
 			copied += v.copiedTagBytes(c.Node.Name, id)
 		}
@@ -162,11 +162,11 @@ func (v *View) admitRegister(c *health.Register) error {
 func (v *View) copiedTagBytes(node, id string, written ...*catalog.Service) int {
 	n := 0
 	if s := v.Catalog.Instance(node, id); s != nil {
-		n = AnswerSize(s.Tags)
+		n = QueryResultSize(s.Tags)
 	}
 	for _, s := range written {
 		if s.ID == id {
-			n = max(n, AnswerSize(s.Tags))
+			n = max(n, QueryResultSize(s.Tags))
 		}
 	}
 	return n

@@ -6,8 +6,8 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// Answer is the response to a query.
-type Answer struct {
+// QueryResult is the response to a query.
+type QueryResult struct {
 	// Value has the query's response type. It is shared and must not be modified.
 	Value any
 	// Index is the index that the client passes in its next blocking query. It is the index of the
@@ -21,27 +21,27 @@ type Answer struct {
 	Missing bool
 }
 
-// Answer executes q and adds the rows that it depends on to w. An undeclared query type returns an
-// error with code [mvcc.Internal]. The handler of a command or query cannot call it, because Answer
+// Query executes q and adds the rows that it depends on to w. An undeclared query type returns an
+// error with code [mvcc.Internal]. The handler of a command or query cannot call it, because Query
 // looks q up in the variable schema, which refers to every handler, and Go would report an
 // initialization cycle.
-func (v *View) Answer(q any, w *mvcc.Watch) (Answer, error) {
+func (v *View) Query(q any, w *mvcc.Watch) (QueryResult, error) {
 	if v.present != nil {
 		if spec := schema.queries.of(q); spec != nil && spec.noHistory {
-			return Answer{}, &mvcc.Error{Code: mvcc.Invalid, Text: "the etcd and ZooKeeper stores do not support point-in-time reads"}
+			return QueryResult{}, &mvcc.Error{Code: mvcc.Invalid, Text: "the etcd and ZooKeeper stores do not support point-in-time reads"}
 		}
 	}
 	a, err := v.read(q, w)
 	if v.present != nil && containsPurged(a.Value) {
-		return Answer{}, purgedError(v.Index)
+		return QueryResult{}, purgedError(v.Index)
 	}
-	return v.Tell(a), err
+	return v.WithIndex(a), err
 }
 
-// Tell returns the response a with its Index set to the value that a client should receive from
+// WithIndex returns the response a with its Index set to the value that a client should receive from
 // this view. It can also be used to bring a cached response up to date, provided that
-// [View.IndexOf] and [View.Line] have not changed since it was cached.
-func (v *View) Tell(a Answer) Answer {
+// [View.IndexOf] and [View.Epoch] have not changed since it was cached.
+func (v *View) WithIndex(a QueryResult) QueryResult {
 	a.Changed = max(a.Changed, v.restored, 1)
 	a.Index = a.Changed
 	if a.Missing {
@@ -50,15 +50,15 @@ func (v *View) Tell(a Answer) Answer {
 	return a
 }
 
-// News reports whether a blocking query that waits for a change after index should return the
+// Changed reports whether a blocking query that waits for a change after index should return the
 // response a.
 //
 // A result that has stayed empty does not count as a change. wasEmpty tells whether the result was
 // empty when this query last checked. If wasEmpty is false, the history decides whether the result
-// was empty at index. If the history is too short to tell, News returns true. A result that
+// was empty at index. If the history is too short to tell, Changed returns true. A result that
 // appeared and then disappeared again counts as a change. A needless response is harmless, and a
 // missed change is not.
-func (v *View) News(q any, a Answer, index uint64, wasEmpty bool) bool {
+func (v *View) Changed(q any, a QueryResult, index uint64, wasEmpty bool) bool {
 	switch {
 	case a.Changed <= index:
 		return false
@@ -94,11 +94,11 @@ func (v *View) historyShows(q any, index uint64, missing bool) bool {
 	return err == nil && a.Missing == missing
 }
 
-// read executes q. [View.Tell] computes the index that is returned to the client.
-func (v *View) read(q any, w *mvcc.Watch) (Answer, error) {
+// read executes q. [View.WithIndex] computes the index that is returned to the client.
+func (v *View) read(q any, w *mvcc.Watch) (QueryResult, error) {
 	spec := schema.queries.of(q)
 	if spec == nil {
-		return Answer{}, &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("unknown query type %T", q)}
+		return QueryResult{}, &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("unknown query type %T", q)}
 	}
 	return spec.read(v, q, w)
 }

@@ -18,7 +18,7 @@ import (
 func snapshotFileOf(t *testing.T, m *Machine) *bytes.Buffer {
 	t.Helper()
 	var b bytes.Buffer
-	if _, err := WriteArchive(&b, m.View(), ArchiveMeta{}); err != nil {
+	if _, err := WriteSnapshotFile(&b, m.View(), SnapshotFileMeta{}); err != nil {
 		t.Fatal(err)
 	}
 	return &b
@@ -28,7 +28,7 @@ func TestInspectArchiveMatchesTheView(t *testing.T) {
 	m, o := NewMachine(), InspectOptions{Keys: true, Depth: 2}
 	m.ApplyBatch(randomLog(t, 3, 300))
 	mustSubmit(t, m, &Begin{Cluster: ClusterID{1}}, &SetAutopilot{})
-	_, got, err := InspectArchive(snapshotFileOf(t, m), o)
+	_, got, err := InspectSnapshotFile(snapshotFileOf(t, m), o)
 	if want := m.View().Inspect(o); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
@@ -42,11 +42,11 @@ func TestSnapshotFileLargerThanMemory(t *testing.T) {
 	file := snapshotFileOf(t, m).Bytes()
 	g := &loadGuard{}
 	g.available = func() int64 { return memoryReserve + 4<<20 - g.read }
-	if _, _, err := readArchive(bytes.NewReader(file), nil, readOptions{guard: g}); mvcc.CodeOf(err) != mvcc.TooLarge || g.read > 4<<20 {
+	if _, _, err := readSnapshotFile(bytes.NewReader(file), nil, readOptions{guard: g}); mvcc.CodeOf(err) != mvcc.TooLarge || g.read > 4<<20 {
 		t.Errorf("loading ended after %d bytes with %v", g.read, err)
 	}
 	rows := 0
-	_, v, err := readArchive(bytes.NewReader(file), nil, readOptions{scan: func(any, int) { rows++ }})
+	_, v, err := readSnapshotFile(bytes.NewReader(file), nil, readOptions{scan: func(any, int) { rows++ }})
 	if err != nil || rows != 16 || v.KV.Len() != 0 {
 		t.Errorf("a scan must see 16 rows and keep none: saw %d, %v", rows, err)
 	}
@@ -75,7 +75,7 @@ func FuzzCountValues(f *testing.F) {
 }
 
 func TestTarHeaderOfTheLargestState(t *testing.T) {
-	if err := tar.NewWriter(io.Discard).WriteHeader(fileHeader(archiveState, MaxArchiveSize, time.Now())); err != nil {
+	if err := tar.NewWriter(io.Discard).WriteHeader(fileHeader(archiveState, MaxSnapshotFileSize, time.Now())); err != nil {
 		t.Error(err)
 	}
 }

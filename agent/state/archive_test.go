@@ -19,15 +19,15 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-var testMeta = ArchiveMeta{
+var testMeta = SnapshotFileMeta{
 	Index: 50, Term: 3, ConfigurationIndex: 1, Muster: "0.2.0", Datacenter: "dc1",
-	Configuration: ArchiveServers{Servers: []ArchiveServer{{ID: "id-1", Address: "10.0.0.1:8300"}, {Suffrage: 1, ID: "id-2", Address: "10.0.0.2:8300"}}},
+	Configuration: SnapshotFileServers{Servers: []SnapshotFileServer{{ID: "id-1", Address: "10.0.0.1:8300"}, {Suffrage: 1, ID: "id-2", Address: "10.0.0.2:8300"}}},
 }
 
 func archived(tb testing.TB, v *View) []byte {
 	tb.Helper()
 	var b bytes.Buffer
-	if _, err := WriteArchive(&b, v, testMeta); err != nil {
+	if _, err := WriteSnapshotFile(&b, v, testMeta); err != nil {
 		tb.Fatal(err)
 	}
 	return b.Bytes()
@@ -37,7 +37,7 @@ func TestArchiveRoundTrip(t *testing.T) {
 	v := goldenView(t)
 	whole := archived(t, v)
 	var state bytes.Buffer
-	meta, got, err := VerifyArchive(bytes.NewReader(whole), &state)
+	meta, got, err := VerifySnapshotFile(bytes.NewReader(whole), &state)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,15 +56,15 @@ func TestArchiveRoundTrip(t *testing.T) {
 	if !bytes.Equal(archived(t, v), whole) {
 		t.Error("one view gave two archives")
 	}
-	if _, _, err := VerifyArchive(bytes.NewReader(whole), nil); err != nil {
+	if _, _, err := VerifySnapshotFile(bytes.NewReader(whole), nil); err != nil {
 		t.Errorf("without a file for the state: %v", err)
 	}
-	if _, _, err := VerifyArchive(bytes.NewReader(whole), &brokenSink{room: 10}); !errors.Is(err, errFull) {
+	if _, _, err := VerifySnapshotFile(bytes.NewReader(whole), &brokenSink{room: 10}); !errors.Is(err, errFull) {
 		t.Errorf("on a full disk: %v", err)
 	}
 	low := testMeta
 	low.Index = v.Index - 1
-	if _, err := WriteArchive(io.Discard, v, low); err == nil {
+	if _, err := WriteSnapshotFile(io.Discard, v, low); err == nil {
 		t.Error("an archive below its state's index was written")
 	}
 }
@@ -74,7 +74,7 @@ func TestDamagedArchiveIsNeverRead(t *testing.T) {
 	testenv.SingleThreaded(t)
 	v := goldenView(t)
 	whole := archived(t, v)
-	want, _, err := VerifyArchive(bytes.NewReader(whole), nil)
+	want, _, err := VerifySnapshotFile(bytes.NewReader(whole), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,13 +84,13 @@ func TestDamagedArchiveIsNeverRead(t *testing.T) {
 		bent[i] ^= 0x10
 		// Some bits of a gzip file have no meaning, as in the header (RFC 1952 §2.3) and between
 		// blocks (RFC 1951 §3.2.4). If the file is accepted, its content must be unchanged.
-		if meta, got, err := VerifyArchive(bytes.NewReader(bent), nil); err == nil {
+		if meta, got, err := VerifySnapshotFile(bytes.NewReader(bent), nil); err == nil {
 			ignored++
 			if got.Hash() != v.Hash() || !reflect.DeepEqual(meta, want) {
 				t.Errorf("an archive with a bit changed in byte %d was read", i)
 			}
 		}
-		_, _, err = VerifyArchive(bytes.NewReader(whole[:i]), nil)
+		_, _, err = VerifySnapshotFile(bytes.NewReader(whole[:i]), nil)
 		if err == nil || !strings.HasPrefix(err.Error(), "failed to decompress snapshot: ") {
 			t.Errorf("an archive cut off after %d bytes: %v", i, err)
 		}
@@ -98,7 +98,7 @@ func TestDamagedArchiveIsNeverRead(t *testing.T) {
 		if i == 0 {
 			words = "is empty: it has 0 bytes"
 		}
-		var fault *ArchiveFault
+		var fault *SnapshotFileFault
 		if !errors.As(err, &fault) || !strings.HasPrefix(fault.What, words) || !strings.HasSuffix(err.Error(), ": it "+fault.What) {
 			t.Errorf("an archive cut off after %d bytes: %v", i, err)
 		}
@@ -106,7 +106,7 @@ func TestDamagedArchiveIsNeverRead(t *testing.T) {
 	if ignored > 16 {
 		t.Errorf("%d of %d changed bits went unnoticed", ignored, len(whole))
 	}
-	if _, _, err := VerifyArchive(bytes.NewReader(append(whole, 0)), nil); err == nil || !strings.Contains(err.Error(), "after its end") {
+	if _, _, err := VerifySnapshotFile(bytes.NewReader(append(whole, 0)), nil); err == nil || !strings.Contains(err.Error(), "after its end") {
 		t.Errorf("an archive with a byte behind its end: %v", err)
 	}
 }
@@ -179,13 +179,13 @@ func TestArchivesThatAreRefused(t *testing.T) {
 	if len(good) != 3 {
 		t.Fatalf("%d files", len(good))
 	}
-	if _, _, err := VerifyArchive(bytes.NewReader(packed(t, good, 0)), nil); err != nil {
+	if _, _, err := VerifySnapshotFile(bytes.NewReader(packed(t, good, 0)), nil); err != nil {
 		t.Fatalf("packed by another program: %v", err)
 	}
 	change := func(f func([]file) []file) []file { return f(append([]file{}, good...)) }
-	meta := func(f func(*ArchiveMeta)) []file {
+	meta := func(f func(*SnapshotFileMeta)) []file {
 		return change(func(files []file) []file {
-			var m ArchiveMeta
+			var m SnapshotFileMeta
 			if err := json.Unmarshal([]byte(files[0].body), &m); err != nil {
 				t.Fatal(err)
 			}
@@ -214,17 +214,17 @@ func TestArchivesThatAreRefused(t *testing.T) {
 		{"a fourth file", append(change(func(f []file) []file { return f }), file{name: "more", body: "x"}), 0, `"more" appears after its SHA256SUMS`},
 		{"large meta", change(func(f []file) []file { f[0].body = zeros[:maxArchiveMeta+1]; return f }), 0, "meta.json of the snapshot is 1048577 bytes, which exceeds the limit of 1048576"},
 		{"large sums", change(func(f []file) []file { f[2].body = zeros[:maxArchiveSums+1]; return f }), 0, "SHA256SUMS of the snapshot is 4097 bytes, which exceeds the limit of 4096"},
-		{"large state", change(func(f []file) []file { f[1].size = MaxArchiveSize + 1; f[1].body = ""; return f[:2] }), 0, "state.bin of the snapshot is 1099511627777 bytes, which exceeds the limit of 1099511627776"},
+		{"large state", change(func(f []file) []file { f[1].size = MaxSnapshotFileSize + 1; f[1].body = ""; return f[:2] }), 0, "state.bin of the snapshot is 1099511627777 bytes, which exceeds the limit of 1099511627776"},
 		{"bomb in the tail", good, maxArchiveTail * 100, "more than 65536 bytes follow its last file"},
 		{"meta is no JSON", change(func(f []file) []file { f[0].body = "{"; return f }), 0, "cannot read its meta.json"},
-		{"later version", meta(func(m *ArchiveMeta) { m.Version = 2 }), 0, "a snapshot file of version 2 cannot be read"},
-		{"size differs", meta(func(m *ArchiveMeta) { m.Size++ }), 0, "bytes instead of the"},
-		{"index too low", meta(func(m *ArchiveMeta) { m.Index = 41 }), 0, "declares index 41, but its state is at index 42"},
-		{"other cluster", meta(func(m *ArchiveMeta) { m.Cluster = "00" }), 0, "names the cluster 00"},
-		{"other hash", meta(func(m *ArchiveMeta) { m.StateHash = "00" }), 0, "names the state hash 00"},
-		{"meta not in the sums", meta(func(m *ArchiveMeta) { m.Term++ }), 0, "its files do not match its SHA256SUMS"},
+		{"later version", meta(func(m *SnapshotFileMeta) { m.Version = 2 }), 0, "a snapshot file of version 2 cannot be read"},
+		{"size differs", meta(func(m *SnapshotFileMeta) { m.Size++ }), 0, "bytes instead of the"},
+		{"index too low", meta(func(m *SnapshotFileMeta) { m.Index = 41 }), 0, "declares index 41, but its state is at index 42"},
+		{"other cluster", meta(func(m *SnapshotFileMeta) { m.Cluster = "00" }), 0, "names the cluster 00"},
+		{"other hash", meta(func(m *SnapshotFileMeta) { m.StateHash = "00" }), 0, "names the state hash 00"},
+		{"meta not in the sums", meta(func(m *SnapshotFileMeta) { m.Term++ }), 0, "its files do not match its SHA256SUMS"},
 		{"sums differ", change(func(f []file) []file { f[2].body = strings.ToUpper(f[2].body); return f }), 0, "its files do not match its SHA256SUMS"},
-		{"foreign state", meta(func(m *ArchiveMeta) {}), 0, ""},
+		{"foreign state", meta(func(m *SnapshotFileMeta) {}), 0, ""},
 	}
 	foreign := &cases[len(cases)-1]
 	foreign.files = change(func(f []file) []file {
@@ -235,8 +235,8 @@ func TestArchivesThatAreRefused(t *testing.T) {
 	foreign.want = "this is not a snapshot of Muster's state"
 	for _, c := range cases {
 		var state bytes.Buffer
-		_, v, err := VerifyArchive(bytes.NewReader(packed(t, c.files, c.tail)), &state)
-		if _, _, scanErr := InspectArchive(bytes.NewReader(packed(t, c.files, c.tail)), InspectOptions{}); fmt.Sprint(scanErr) != fmt.Sprint(err) {
+		_, v, err := VerifySnapshotFile(bytes.NewReader(packed(t, c.files, c.tail)), &state)
+		if _, _, scanErr := InspectSnapshotFile(bytes.NewReader(packed(t, c.files, c.tail)), InspectOptions{}); fmt.Sprint(scanErr) != fmt.Sprint(err) {
 			t.Errorf("%s: inspecting returns %v, loading %v", c.name, scanErr, err)
 		}
 		if err == nil || !strings.Contains(err.Error(), c.want) || v != nil {
@@ -249,7 +249,7 @@ func TestArchivesThatAreRefused(t *testing.T) {
 		}
 	}
 	for _, b := range [][]byte{nil, []byte("x"), []byte("this is no gzip at all")} {
-		if _, _, err := VerifyArchive(bytes.NewReader(b), nil); err == nil || !strings.HasPrefix(err.Error(), "failed to decompress snapshot: ") {
+		if _, _, err := VerifySnapshotFile(bytes.NewReader(b), nil); err == nil || !strings.HasPrefix(err.Error(), "failed to decompress snapshot: ") {
 			t.Errorf("%q: %v", b, err)
 		}
 	}
@@ -305,13 +305,13 @@ func TestArchiveFaults(t *testing.T) {
 		"a flipped state":  {packed(t, []file{files[0], {name: archiveState, body: bent(files[1].body)}, files[2]}, 0), "is damaged: in its state.bin, "},
 		"a flipped sum, 2": {packed(t, []file{files[0], files[1], {name: archiveSums, body: bent(files[2].body)}}, 0), "is damaged: its files do not match its SHA256SUMS"},
 	} {
-		_, _, err := VerifyArchive(bytes.NewReader(c.content), nil)
-		var fault *ArchiveFault
+		_, _, err := VerifySnapshotFile(bytes.NewReader(c.content), nil)
+		var fault *SnapshotFileFault
 		if !errors.As(err, &fault) || !strings.HasPrefix(fault.What, c.want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: %q, want that it %s", name, err, c.want)
 		}
 	}
-	if _, _, err := VerifyArchive(iotest.ErrReader(errors.New("a bad disk")), nil); err == nil || !strings.Contains(err.Error(), "a bad disk") || strings.Contains(err.Error(), "empty") {
+	if _, _, err := VerifySnapshotFile(iotest.ErrReader(errors.New("a bad disk")), nil); err == nil || !strings.Contains(err.Error(), "a bad disk") || strings.Contains(err.Error(), "empty") {
 		t.Errorf("what cannot be read: %v", err)
 	}
 }
@@ -351,7 +351,7 @@ func TestRehomeKeepsAllButTheClusterID(t *testing.T) {
 		t.Errorf("cluster %x index %d", got.Cluster(), got.Index)
 	}
 	for _, q := range []any{&kv.Get{Key: "none"}, &kv.List{}, &catalog.Nodes{}, &health.StateChecks{State: health.AnyState}} {
-		if a, err := got.Answer(q, nil); err != nil || a.Index != 99 {
+		if a, err := got.Query(q, nil); err != nil || a.Index != 99 {
 			t.Errorf("%T%+v is answered at index %d, %v, want that of the restore, 99", q, q, a.Index, err)
 		}
 	}
@@ -359,7 +359,7 @@ func TestRehomeKeepsAllButTheClusterID(t *testing.T) {
 	for i, row := range want {
 		if e, ok := row.(*kv.Entry); ok {
 			held := *e
-			held.Fence = 99 // a restore gives each held lock a new fencing token
+			held.FencingToken = 99 // a restore gives each held lock a new fencing token
 			want[i] = &held
 		}
 	}
@@ -483,8 +483,8 @@ func FuzzVerifyArchive(f *testing.F) {
 	f.Add(packed(f, good[:2], 10))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		var state bytes.Buffer
-		peeked, peekErr := PeekArchive(bytes.NewReader(in))
-		meta, v, err := VerifyArchive(bytes.NewReader(in), &state)
+		peeked, peekErr := PeekSnapshotFile(bytes.NewReader(in))
+		meta, v, err := VerifySnapshotFile(bytes.NewReader(in), &state)
 		if err == nil && (peekErr != nil || !reflect.DeepEqual(peeked, meta)) {
 			t.Errorf("it says %+v at a glance, and is %+v: %v", peeked, meta, peekErr)
 		}
@@ -510,7 +510,7 @@ func FuzzArchiveFiles(f *testing.F) {
 	f.Add(good[0].body, good[1].body, good[2].body, 0)
 	f.Fuzz(func(t *testing.T, meta, state, sums string, tail int) {
 		files := []file{{name: archiveMeta, body: meta}, {name: archiveState, body: state}, {name: archiveSums, body: sums}}
-		_, v, err := VerifyArchive(bytes.NewReader(packed(t, files, min(max(tail, 0), 1<<20))), nil)
+		_, v, err := VerifySnapshotFile(bytes.NewReader(packed(t, files, min(max(tail, 0), 1<<20))), nil)
 		if err == nil && v.Recount() != v.Hash() {
 			t.Error("an archive was read that does not hold")
 		}

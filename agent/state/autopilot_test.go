@@ -19,7 +19,7 @@ func TestAutopilotConfiguration(t *testing.T) {
 		t.Errorf("without one: %+v, %v", got, ok)
 	}
 	var w mvcc.Watch
-	a, err := m.View().Answer(&Autopilot{}, &w)
+	a, err := m.View().Query(&Autopilot{}, &w)
 	if err != nil || a.Value != (*AutopilotConfig)(nil) || !a.Missing || a.Index != 1 {
 		t.Errorf("answer without one: %+v, %v", a, err)
 	}
@@ -60,7 +60,7 @@ func TestAutopilotConfiguration(t *testing.T) {
 	if m.View().Recount() != m.View().Hash() {
 		t.Error("the hash does not hold")
 	}
-	a, err = m.View().Answer(&Autopilot{}, nil)
+	a, err = m.View().Query(&Autopilot{}, nil)
 	if err != nil || a.Missing || a.Index != 10 || a.Value.(*AutopilotConfig).ModifyIndex != 10 {
 		t.Errorf("answer: %+v, %v", a, err)
 	}
@@ -82,7 +82,7 @@ func TestAutopilotWakesWhoWaits(t *testing.T) {
 	m := NewMachine()
 	m.Apply(entry(t, 1, &SetAutopilot{Config: DefaultAutopilot()}))
 	var w mvcc.Watch
-	if _, err := m.View().Answer(&Autopilot{}, &w); err != nil {
+	if _, err := m.View().Query(&Autopilot{}, &w); err != nil {
 		t.Fatal(err)
 	}
 	m.Apply(entry(t, 2, &SetAutopilot{Config: DefaultAutopilot()}))
@@ -116,7 +116,7 @@ func TestUsage(t *testing.T) {
 		}}))
 	}
 	counts := func() *UsageCounts {
-		a, err := m.View().Answer(&Usage{}, nil)
+		a, err := m.View().Query(&Usage{}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

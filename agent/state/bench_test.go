@@ -59,7 +59,7 @@ func pool(tb testing.TB, n int) []health.Entry {
 			},
 		}))
 	}
-	a, err := m.View().Answer(&health.ServiceQuery{Service: "web"}, nil)
+	a, err := m.View().Query(&health.ServiceQuery{Service: "web"}, nil)
 	if err != nil || len(a.Value.([]health.Entry)) != n {
 		tb.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func BenchmarkEntries(b *testing.B) {
 	q := &health.ServiceQuery{Service: "web"}
 	for _, n := range []int{3, 50, 500} {
 		entries := pool(b, n)
-		ours, err := EncodeAnswer(entries)
+		ours, err := EncodeQueryResult(entries)
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -82,14 +82,14 @@ func BenchmarkEntries(b *testing.B) {
 		}
 		// For the library's decoder, use an encoding that omits zero fields as ours does, but has
 		// no references between entries.
-		same, err := EncodeAnswer(apart(entries))
+		same, err := EncodeQueryResult(apart(entries))
 		if err != nil {
 			b.Fatal(err)
 		}
 		b.Run(fmt.Sprintf("encode/%d", n), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := EncodeAnswer(entries); err != nil {
+				if _, err := EncodeQueryResult(entries); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -107,7 +107,7 @@ func BenchmarkEntries(b *testing.B) {
 		b.Run(fmt.Sprintf("decode/%d", n), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := DecodeAnswer(q, ours); err != nil {
+				if _, err := DecodeQueryResult(q, ours); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -115,7 +115,7 @@ func BenchmarkEntries(b *testing.B) {
 		b.Run(fmt.Sprintf("decode-same/%d", n), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := DecodeAnswer(q, same); err != nil {
+				if _, err := DecodeQueryResult(q, same); err != nil {
 					b.Fatal(err)
 				}
 			}

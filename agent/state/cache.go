@@ -23,7 +23,7 @@ func serverCached(q any) *querySpec {
 func ServerCacheable(q any) bool { return serverCached(q) != nil }
 
 // ClientCacheable reports whether a client agent should cache the response to q, and later
-// revalidate it by comparing its index with a server's. [Mortal] describes the responses for which
+// revalidate it by comparing its index with a server's. [HasTTL] describes the responses for which
 // that is not possible.
 func ClientCacheable(q any) bool {
 	spec := schema.queries.of(q)
@@ -61,9 +61,9 @@ func CacheKey(q any) (string, bool) {
 	return string(rune(spec.kind)) + spec.cacheKey(q), true
 }
 
-// IndexOf returns the [Answer.Changed] that q would have, without executing q, and makes w fire
+// IndexOf returns the [QueryResult.Changed] that q would have, without executing q, and makes w fire
 // when the response may have changed. It returns false if q has no [CacheKey]. A cached response is
-// valid for as long as IndexOf and [View.Line] are unchanged.
+// valid for as long as IndexOf and [View.Epoch] are unchanged.
 func (v *View) IndexOf(q any, w *mvcc.Watch) (uint64, bool) {
 	spec := serverCached(q)
 	if spec == nil {
@@ -72,11 +72,11 @@ func (v *View) IndexOf(q any, w *mvcc.Watch) (uint64, bool) {
 	return max(spec.cacheIndex(v, q, w), v.restored), true
 }
 
-// Mortal reports whether value is a KV entry with a TTL. Restarting the TTL changes the entry but
+// HasTTL reports whether value is a KV entry with a TTL. Restarting the TTL changes the entry but
 // not its index, so a cache cannot tell from the index whether such a response is still current.
-func Mortal(value any) bool {
+func HasTTL(value any) bool {
 	e, ok := value.(*kv.Entry)
-	return ok && e != nil && e.Life != 0
+	return ok && e != nil && e.TTL != 0
 }
 
 // selectorKey returns the cache key for a service name and its tag and metadata filters. Different

@@ -21,7 +21,7 @@ import (
 // library's.
 func byHand() []any {
 	return []any{new(health.Register), new(kv.Set), new(kv.Entry), new(catalog.Node), new(catalog.Service),
-		new(health.Check), new(catalog.Mark), new(health.Mark)}
+		new(health.Check), new(catalog.LastModified), new(health.LastModified)}
 }
 
 // library returns the msgpack library's encoding of v.
@@ -98,7 +98,7 @@ func TestByHandIsWhatTheLibraryDoes(t *testing.T) {
 				if i > 0 {
 					randomize(r, reflect.ValueOf(v).Elem())
 					if e, ok := v.(*kv.Entry); ok {
-						e.Fence, e.Life, e.Born, e.BornAt = 0, 0, 0, 0 // TestLockedEntriesAreWrittenByTheLibrary covers these fields
+						e.FencingToken, e.TTL, e.TTLIndex, e.TTLStartedAt = 0, 0, 0, 0 // TestLockedEntriesAreWrittenByTheLibrary covers these fields
 					}
 				}
 				want := library(t, v)

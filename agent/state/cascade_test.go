@@ -80,7 +80,7 @@ func TestWhatMoves(t *testing.T) {
 		watches := map[string]*mvcc.Watch{}
 		for _, r := range reads {
 			watches[r.name] = &mvcc.Watch{}
-			if _, err := m.View().Answer(r.query, watches[r.name]); err != nil {
+			if _, err := m.View().Query(r.query, watches[r.name]); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -94,7 +94,7 @@ func TestWhatMoves(t *testing.T) {
 		}
 		var moved, woken []string
 		for _, r := range reads {
-			a, err := m.View().Answer(r.query, nil)
+			a, err := m.View().Query(r.query, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -162,7 +162,7 @@ func TestAnExactWatchSleepsThroughNeighbours(t *testing.T) {
 		m.Apply(entry(t, uint64(i+1), registration(i, 80)))
 	}
 	watch := &mvcc.Watch{}
-	if _, err := m.View().Answer(&health.ServiceQuery{Service: "web7"}, watch); err != nil {
+	if _, err := m.View().Query(&health.ServiceQuery{Service: "web7"}, watch); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 50 {
@@ -217,7 +217,7 @@ func TestWhoANodeIs(t *testing.T) {
 		} else if c.err != "" {
 			t.Errorf("%s: no error", c.what)
 		}
-		a, err := m.View().Answer(&catalog.Nodes{}, nil)
+		a, err := m.View().Query(&catalog.Nodes{}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -61,24 +61,24 @@ func (v *View) changes(q *health.Changes, w *mvcc.Watch) reply[*health.Changed] 
 }
 
 // currentRows returns all rows of a watch target.
-func (v *View) currentRows(f health.Followed, w *mvcc.Watch) (r health.Rows) {
+func (v *View) currentRows(f health.Watched, w *mvcc.Watch) (r health.Rows) {
 	switch f.Kind {
-	case health.FollowService:
+	case health.WatchService:
 		r.Entries, _ = v.Health.Service(v.Catalog, &health.ServiceQuery{Service: f.Name}, w)
 		// Compute the instances' published weights here on the server, as for the later events of
 		// the change stream. Such an event has only some of the service's instances, from which the
 		// receiver could not compute the weights.
 		r.Entries = health.Publish(r.Entries, health.Caller{})
-	case health.FollowKey:
+	case health.WatchKey:
 		e, _ := v.KV.Get(&kv.Get{Key: f.Name}, w)
 		r.Keys = appendRow(nil, e)
-	case health.FollowPrefix:
+	case health.WatchPrefix:
 		r.Keys, _ = v.KV.List(&kv.List{Prefix: f.Name}, w)
-	case health.FollowServices:
+	case health.WatchServices:
 		r.Services, _ = v.Catalog.Services(&catalog.Services{}, w)
-	case health.FollowNodes:
+	case health.WatchNodes:
 		r.Nodes, _ = v.Catalog.Nodes(&catalog.Nodes{}, w)
-	case health.FollowInstances:
+	case health.WatchInstances:
 		r.Instances, _ = v.Catalog.Instances(&catalog.Instances{}, w)
 	}
 	return r
@@ -86,7 +86,7 @@ func (v *View) currentRows(f health.Followed, w *mvcc.Watch) (r health.Rows) {
 
 // stepsOf returns the changes to the watch target f after the index since, newest first. The
 // parameter "of" is the position of f in the query.
-func (v *View) stepsOf(f health.Followed, of int, since uint64, w *mvcc.Watch) ([]health.Step, error) {
+func (v *View) stepsOf(f health.Watched, of int, since uint64, w *mvcc.Watch) ([]health.Step, error) {
 	if since >= max(v.Index, 1) && w == nil {
 		return nil, nil
 	}
@@ -114,18 +114,18 @@ func (v *View) stepsOf(f health.Followed, of int, since uint64, w *mvcc.Watch) (
 }
 
 // lastChange returns an upper bound on the index of the last change to the watch target f.
-func (v *View) lastChange(f health.Followed, w *mvcc.Watch) uint64 {
+func (v *View) lastChange(f health.Watched, w *mvcc.Watch) uint64 {
 	switch f.Kind {
-	case health.FollowService:
+	case health.WatchService:
 		return v.Catalog.ServiceIndex(f.Name, w)
-	case health.FollowKey:
+	case health.WatchKey:
 		_, index := v.KV.Get(&kv.Get{Key: f.Name}, w)
 		return index
-	case health.FollowPrefix:
+	case health.WatchPrefix:
 		return v.KV.Index(f.Name, w)
-	case health.FollowServices:
+	case health.WatchServices:
 		return v.Catalog.ServicesIndex(w)
-	case health.FollowInstances:
+	case health.WatchInstances:
 		return max(v.Catalog.ServicesIndex(w), v.Catalog.NodesIndex(w))
 	}
 	return v.Catalog.NodesIndex(w)
@@ -133,33 +133,33 @@ func (v *View) lastChange(f health.Followed, w *mvcc.Watch) uint64 {
 
 // changedRows returns the old and new versions of the rows of the watch target f that one history
 // record changed. before is the view that precedes the record.
-func changedRows(f health.Followed, before *View, rec *Record) (old, now health.Rows) {
+func changedRows(f health.Watched, before *View, rec *Record) (old, now health.Rows) {
 	switch f.Kind {
-	case health.FollowService:
+	case health.WatchService:
 		return compareService(f.Name, before, rec)
-	case health.FollowKey, health.FollowPrefix:
+	case health.WatchKey, health.WatchPrefix:
 		for _, c := range rec.Changes {
 			b, a, ok := rows[*kv.Entry](c)
-			if !ok || (c.Key != f.Name && (f.Kind == health.FollowKey || !strings.HasPrefix(c.Key, f.Name))) ||
+			if !ok || (c.Key != f.Name && (f.Kind == health.WatchKey || !strings.HasPrefix(c.Key, f.Name))) ||
 				(a != nil && b != nil && a.ModifyIndex == b.ModifyIndex) { // ModifyIndex is unchanged, as when a TTL restarts
 				continue
 			}
 			old.Keys, now.Keys = appendRow(old.Keys, b), appendRow(now.Keys, a)
 		}
-	case health.FollowNodes:
+	case health.WatchNodes:
 		for _, c := range rec.Changes {
 			if b, a, ok := rows[*catalog.Node](c); ok {
 				old.Nodes, now.Nodes = appendRow(old.Nodes, b), appendRow(now.Nodes, a)
 			}
 		}
-	case health.FollowServices:
+	case health.WatchServices:
 		for _, name := range changedServices(before, rec, false) {
 			b, a := before.Catalog.ServiceTags(name), rec.View.Catalog.ServiceTags(name)
 			if !reflect.DeepEqual(b, a) {
 				old.Services, now.Services = append(old.Services, b...), append(now.Services, a...)
 			}
 		}
-	case health.FollowInstances:
+	case health.WatchInstances:
 		for _, name := range changedServices(before, rec, true) {
 			q := &catalog.Instances{Service: name}
 			b, _ := before.Catalog.Instances(q, nil)

@@ -119,7 +119,7 @@ func TestIncrementalListsEqualTheFullComputation(t *testing.T) {
 		if r.IntN(4) == 0 {
 			views = append(views, before) // a slow reader
 		}
-		if past, _, err := now.Past(mvcc.Past{Index: max(1, now.Index-r.Uint64N(min(5, now.Index)))}, time.Time{}); err == nil {
+		if past, _, err := now.AsOf(mvcc.PointInTime{Index: max(1, now.Index-r.Uint64N(min(5, now.Index)))}, time.Time{}); err == nil {
 			views = append(views, past)
 		}
 		hiddenNode, hiddenService := fmt.Sprint("n", r.IntN(4)), []string{"web0", "WEB0", "web1", "none"}[r.IntN(4)]
@@ -197,9 +197,9 @@ func TestIndexCoversEachCachedList(t *testing.T) {
 	var watched *View
 	runCatalogModel(t, func(where string, _ *rand.Rand, before, v *View) {
 		for i, q := range queries {
-			old, _ := before.Answer(q, nil)
-			now, _ := v.Answer(q, nil)
-			changed := !reflect.DeepEqual(old.Value, now.Value) && before.Line() == v.Line()
+			old, _ := before.Query(q, nil)
+			now, _ := v.Query(q, nil)
+			changed := !reflect.DeepEqual(old.Value, now.Value) && before.Epoch() == v.Epoch()
 			if changed && now.Changed <= old.Changed {
 				t.Fatalf("%s: %T%+v changed, but its index went from %d to %d", where, q, q, old.Changed, now.Changed)
 			}

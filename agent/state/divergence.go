@@ -21,7 +21,7 @@ type Mismatch struct {
 	Index uint64
 	// Want is the state hash that the [CheckHash] command carried. Have is this server's state
 	// hash.
-	Want, Have mvcc.Sum
+	Want, Have mvcc.Hash
 	// Corrupt is set if the mismatch was found by [Machine.Verify] instead, which means that rows
 	// have changed in memory. Want is then the hash that the rows had when they were written.
 	Corrupt bool
@@ -54,7 +54,7 @@ func (m *Machine) Check() *CheckHash {
 }
 
 // HashAt returns the state hash as of a Raft index that this server has applied, if it is known.
-func (m *Machine) HashAt(index uint64) (mvcc.Sum, bool) {
+func (m *Machine) HashAt(index uint64) (mvcc.Hash, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	hash, ok := m.hashes.at(index)
@@ -89,7 +89,7 @@ type hashRing struct {
 
 type indexedSum struct {
 	index uint64
-	sum   mvcc.Sum
+	sum   mvcc.Hash
 }
 
 // reset discards all recorded hashes, and records the hash of v instead. The log index from which
@@ -108,7 +108,7 @@ func (h *hashRing) begin(index uint64) {
 
 // add records the state hash after the command at index. It stores nothing if the hash is
 // unchanged.
-func (h *hashRing) add(index uint64, sum mvcc.Sum) {
+func (h *hashRing) add(index uint64, sum mvcc.Hash) {
 	switch {
 	case h.ring[h.newest()].sum == sum:
 	case len(h.ring) < h.limit:
@@ -122,13 +122,13 @@ func (h *hashRing) add(index uint64, sum mvcc.Sum) {
 func (h *hashRing) newest() int { return (h.next + len(h.ring) - 1) % len(h.ring) }
 
 // at returns the hash as of an index, if it is known.
-func (h *hashRing) at(index uint64) (mvcc.Sum, bool) {
+func (h *hashRing) at(index uint64) (mvcc.Hash, bool) {
 	if h.first == 0 || index < h.first {
-		return mvcc.Sum{}, false
+		return mvcc.Hash{}, false
 	}
 	i := sort.Search(len(h.ring), func(i int) bool { return h.ring[(h.next+i)%len(h.ring)].index > index }) - 1
 	if i < 0 {
-		return mvcc.Sum{}, false
+		return mvcc.Hash{}, false
 	}
 	return h.ring[(h.next+i)%len(h.ring)].sum, true
 }

@@ -26,7 +26,7 @@ type watched struct {
 
 func newWatched() *watched {
 	w := &watched{Machine: NewMachine()}
-	w.OnMismatch = func(index uint64, want, have mvcc.Sum) {
+	w.OnMismatch = func(index uint64, want, have mvcc.Hash) {
 		w.told = append(w.told, Mismatch{Index: index, Want: want, Have: have})
 	}
 	return w
@@ -268,8 +268,8 @@ func TestAdoptAtAnyPlaceOfTheLog(t *testing.T) {
 			t.Fatalf("seed %d, at %d of %d: %v", seed, has, offers, err)
 		}
 		mustEqual(t, fmt.Sprintf("seed %d adopted", seed), other.View(), leader.View())
-		if other.View().Line() != wrong.Line()+1 {
-			t.Errorf("line %d after %d", other.View().Line(), wrong.Line())
+		if other.View().Epoch() != wrong.Epoch()+1 {
+			t.Errorf("line %d after %d", other.View().Epoch(), wrong.Epoch())
 		}
 		// Take the Raft snapshot at a random entry that this server has applied. The adopted view
 		// in that snapshot can be newer than the entry.
@@ -613,7 +613,7 @@ func TestHashIsKnownOnlyForAppliedIndexes(t *testing.T) {
 func TestHashThatRecursIsRemembered(t *testing.T) {
 	h := hashRing{ring: []indexedSum{{}}, first: 1, limit: 4}
 	for i, lo := range []uint64{1, 2, 1, 1, 3, 2, 3, 1} {
-		index, want := uint64(i+1), mvcc.Sum{Lo: lo}
+		index, want := uint64(i+1), mvcc.Hash{Lo: lo}
 		h.add(index, want)
 		if got, _ := h.at(index); got != want {
 			t.Errorf("index %d: got %v, want %v", index, got, want)

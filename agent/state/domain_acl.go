@@ -37,7 +37,7 @@ var aclDomain = domain{
 			kind: 82, since: 3, name: "ACLToken",
 			indexes: func(r *acl.Token) int { return indexEntries(2, sha256.Size) },
 		},
-		row[acl.Mark]{kind: 83, since: 3, name: "ACLMark", group: "Index"},
+		row[acl.LastModified]{kind: 83, since: 3, name: "ACLMark", group: "Index"},
 		row[acl.AuthMethod]{kind: 84, since: 3, fieldsSince: (*acl.AuthMethod).MinProtocol, name: "ACLAuthMethod"},
 		row[acl.BindingRule]{kind: 85, since: 3, name: "ACLBindingRule"},
 	},
@@ -48,12 +48,12 @@ var aclDomain = domain{
 		},
 		command[acl.Bootstrap]{
 			kind: 81, since: 3, grows: never[acl.Bootstrap], applyMetric: "fsm.acl.token",
-			validate: (*acl.Bootstrap).Check,
+			validate: (*acl.Bootstrap).Validate,
 			apply:    func(tx *Txn, c *acl.Bootstrap) Result { return aclResult(tx.ACL().Bootstrap(c)) },
 		},
 		command[acl.SetPolicy]{
 			kind: 82, since: 3, applyMetric: "fsm.acl.policy", global: alwaysGlobal[acl.SetPolicy],
-			validate:    (*acl.SetPolicy).Check,
+			validate:    (*acl.SetPolicy).Validate,
 			fieldsSince: func(c *acl.SetPolicy) int { return c.Policy.MinProtocol() },
 			apply:       func(tx *Txn, c *acl.SetPolicy) Result { return aclResult(tx.ACL().SetPolicy(c)) },
 		},
@@ -63,7 +63,7 @@ var aclDomain = domain{
 		},
 		command[acl.SetRole]{
 			kind: 84, since: 3, applyMetric: "fsm.acl.role", global: alwaysGlobal[acl.SetRole],
-			validate: (*acl.SetRole).Check,
+			validate: (*acl.SetRole).Validate,
 			admit:    func(v *View, c *acl.SetRole) error { return v.ACL.CheckRoleName(&c.Role) },
 			apply:    func(tx *Txn, c *acl.SetRole) Result { return aclResult(tx.ACL().SetRole(c)) },
 		},
@@ -79,7 +79,7 @@ var aclDomain = domain{
 				}
 				return !isLocalToken(v, c.Token.Accessor)
 			},
-			validate: (*acl.SetToken).Check,
+			validate: (*acl.SetToken).Validate,
 			apply:    func(tx *Txn, c *acl.SetToken) Result { return aclResult(tx.ACL().SetToken(c)) },
 		},
 		command[acl.DeleteToken]{
@@ -93,7 +93,7 @@ var aclDomain = domain{
 		},
 		command[acl.SetAuthMethod]{
 			kind: 89, since: 3, applyMetric: "fsm.acl.authmethod",
-			validate:    (*acl.SetAuthMethod).Check,
+			validate:    (*acl.SetAuthMethod).Validate,
 			fieldsSince: func(c *acl.SetAuthMethod) int { return c.Method.MinProtocol() },
 			apply:       func(tx *Txn, c *acl.SetAuthMethod) Result { return aclResult(tx.ACL().SetAuthMethod(c)) },
 		},
@@ -103,7 +103,7 @@ var aclDomain = domain{
 		},
 		command[acl.SetBindingRule]{
 			kind: 91, since: 3, applyMetric: "fsm.acl.bindingrule",
-			validate: (*acl.SetBindingRule).Check,
+			validate: (*acl.SetBindingRule).Validate,
 			apply:    func(tx *Txn, c *acl.SetBindingRule) Result { return aclResult(tx.ACL().SetBindingRule(c)) },
 		},
 		command[acl.DeleteBindingRule]{
@@ -117,7 +117,7 @@ var aclDomain = domain{
 		},
 		command[acl.Login]{
 			kind: 94, since: 3, grows: func(*acl.Login) bool { return true },
-			validate: (*acl.Login).Check,
+			validate: (*acl.Login).Validate,
 			apply:    notLogged[acl.Login],
 		},
 		command[acl.Replicate]{
@@ -207,7 +207,7 @@ var aclDomain = domain{
 				export.Cluster, export.Predecessor = v.aclCluster(), v.Predecessor()
 				for _, i := range []*uint64{&export.PolicyIndex, &export.RoleIndex, &export.TokenIndex} {
 					if *i != 0 {
-						*i = v.Tell(Answer{Changed: *i}).Index // the index that clients see, also after a restore
+						*i = v.WithIndex(QueryResult{Changed: *i}).Index // the index that clients see, also after a restore
 					}
 				}
 				return single(export, index)

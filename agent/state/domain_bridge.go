@@ -27,7 +27,7 @@ var bridgeDomain = domain{
 		command[bridge.Set]{
 			kind: 55, since: 6,
 			fieldsSince: func(c *bridge.Set) int { return bridgeVersion(&c.Definition) },
-			admit:       func(_ *View, c *bridge.Set) error { return c.Definition.Check() },
+			admit:       func(_ *View, c *bridge.Set) error { return c.Definition.Validate() },
 			apply: func(tx *Txn, c *bridge.Set) Result {
 				if err := tx.bridges().Set(c.Definition); err != nil {
 					return outcome(err)

@@ -14,7 +14,7 @@ var catalogTable = table[catalog.Table, *catalog.Txn]{
 	empty:   catalog.NewTable,
 	rows:    catalog.Table.Rows,
 	begin:   func(t catalog.Table, tx *Txn) *catalog.Txn { return t.Txn(&tx.journal, tx.index) },
-	advance: func(x *catalog.Txn, index uint64, _ int64) { x.GoOn(index) },
+	advance: func(x *catalog.Txn, index uint64, _ int64) { x.Continue(index) },
 }.spec()
 
 // Catalog returns the transaction on nodes and service instances.
@@ -40,7 +40,7 @@ var catalogDomain = domain{
 				return indexEntries(2, len(r.Node)+len(r.ID)+named) + addressEntries(r.IndexedAddresses(), named)
 			},
 		},
-		row[catalog.Mark]{kind: 50, name: "CatalogMark", group: "Index"},
+		row[catalog.LastModified]{kind: 50, name: "CatalogMark", group: "Index"},
 		row[catalog.Coordinate]{kind: 51, since: 4, name: "Coordinate"},
 	},
 	commands: []commandDecl{
@@ -68,7 +68,7 @@ var catalogDomain = domain{
 		},
 		command[catalog.SetCoordinates]{
 			kind: 50, since: 4, applyMetric: "fsm.coordinate.batch-update",
-			validate: (*catalog.SetCoordinates).Check,
+			validate: (*catalog.SetCoordinates).Validate,
 			apply:    always((*Txn).setCoordinates),
 		},
 	},

@@ -103,8 +103,8 @@ type Begin struct {
 // change the state, not even its index, so servers of older releases can skip it without diverging.
 // See [Machine.Check].
 type CheckHash struct {
-	Index uint64   `codec:"Index"`
-	Hash  mvcc.Sum `codec:"Hash"`
+	Index uint64    `codec:"Index"`
+	Hash  mvcc.Hash `codec:"Hash"`
 }
 
 // SetAutopilot writes the Autopilot configuration, ignoring the indexes in Config. With
@@ -125,7 +125,7 @@ func (tx *Txn) beginCluster(c *Begin) {
 
 func followedServices(q *health.Changes, _ bool) (names []string) {
 	for _, f := range q.Of {
-		if f.Kind == health.FollowService {
+		if f.Kind == health.WatchService {
 			names = append(names, f.Name)
 		}
 	}

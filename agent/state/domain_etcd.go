@@ -40,19 +40,19 @@ var etcdDomain = domain{
 	commands: []commandDecl{
 		command[etcd.Write]{
 			kind: 40, since: 6, serversOnly: true,
-			validate: func(c *etcd.Write) error { return c.Op.Check() },
+			validate: func(c *etcd.Write) error { return c.Op.Validate() },
 			quota:    func(c *etcd.Write, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
 			grows:    func(c *etcd.Write) bool { return c.Op.Puts() },
 			returns:  etcdResult((*etcd.Txn).Write),
 		},
 		command[etcd.Abandon]{
 			kind: 75, since: 9, serversOnly: true, grows: never[etcd.Abandon],
-			validate: func(c *etcd.Abandon) error { return c.Write().Op.Check() },
+			validate: func(c *etcd.Abandon) error { return c.Write().Op.Validate() },
 			returns:  etcdResult((*etcd.Txn).Abandon),
 		},
 		command[etcd.Batch]{
 			kind: 73, since: BatchVersion, serversOnly: true,
-			validate: (*etcd.Batch).Check,
+			validate: (*etcd.Batch).Validate,
 			quota:    func(c *etcd.Batch, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
 			grows:    func(c *etcd.Batch) bool { return slices.ContainsFunc(c.Ops, etcd.Op.Puts) },
 			returns: typed(73, func(tx *Txn, c *etcd.Batch) (*etcd.Batched, error) {
@@ -64,7 +64,7 @@ var etcdDomain = domain{
 		},
 		command[etcd.Grant]{
 			kind: 41, since: 6, serversOnly: true, rate: inClass[etcd.Grant](sessionClass),
-			validate: (*etcd.Grant).Check,
+			validate: (*etcd.Grant).Validate,
 			quota:    func(c *etcd.Grant, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
 			returns:  etcdResult((*etcd.Txn).Grant),
 		},
@@ -90,7 +90,7 @@ var etcdDomain = domain{
 				if c.Root != "" {
 					return errors.New("only a ZooKeeper import takes a Root")
 				}
-				return c.Check()
+				return c.Validate()
 			},
 			quota: func(c *etcd.Import, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
 			apply: func(tx *Txn, c *etcd.Import) Result { return outcome(tx.Etcd().Import(c)) },
@@ -99,7 +99,7 @@ var etcdDomain = domain{
 	queries: []queryDecl{
 		query[etcd.Read, *etcd.Result]{
 			kind: 40, response: 40,
-			validate: func(q *etcd.Read) error { return q.Op.Check() },
+			validate: func(q *etcd.Read) error { return q.Op.Validate() },
 			read: func(v *View, q *etcd.Read, w *mvcc.Watch) reply[*etcd.Result] {
 				if err := etcdOpen(v, q); err != nil {
 					return reply[*etcd.Result]{err: err}
@@ -117,7 +117,7 @@ var etcdDomain = domain{
 		query[etcd.KeyQuery, *etcd.Version]{
 			kind: 42, response: 42,
 			read: func(v *View, q *etcd.KeyQuery, w *mvcc.Watch) reply[*etcd.Version] {
-				// Never mark the reply as missing (empty). For a missing result, [View.News] would
+				// Never mark the reply as missing (empty). For a missing result, [View.Changed] would
 				// consult the history, which does not include the etcd store.
 				version, index, err := v.Etcd.Key(q, w)
 				return reply[*etcd.Version]{value: version, changed: index, err: err}

@@ -13,7 +13,7 @@ var healthTable = table[health.Table, *health.Txn]{
 	empty:   health.NewTable,
 	rows:    health.Table.Rows,
 	begin:   func(t health.Table, tx *Txn) *health.Txn { return t.Txn(&tx.journal, tx.index) },
-	advance: func(x *health.Txn, index uint64, _ int64) { x.GoOn(index) },
+	advance: func(x *health.Txn, index uint64, _ int64) { x.Continue(index) },
 }.spec()
 
 // Health returns the transaction on health checks.
@@ -40,7 +40,7 @@ var healthDomain = domain{
 			kind: 64, name: "Check", group: "Register",
 			indexes: func(r *health.Check) int { return indexEntries(2, 2*len(r.Node)+len(r.ID)+len(r.ServiceID)) },
 		},
-		row[health.Mark]{kind: 65, name: "HealthMark", group: "Index"},
+		row[health.LastModified]{kind: 65, name: "HealthMark", group: "Index"},
 		row[health.TrafficPolicy]{kind: 76, since: 6, fieldsSince: policyVersion, name: "TrafficPolicy"},
 		row[health.Drain]{kind: 78, since: drainVersion, name: "Drain"},
 	},
@@ -48,7 +48,7 @@ var healthDomain = domain{
 		command[health.SetTrafficPolicy]{
 			kind: 76, since: TrafficVersion, grows: never[health.SetTrafficPolicy], metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
 			fieldsSince: func(c *health.SetTrafficPolicy) int { return policyVersion(&c.Policy) },
-			validate:    func(c *health.SetTrafficPolicy) error { return c.Policy.Check() },
+			validate:    func(c *health.SetTrafficPolicy) error { return c.Policy.Validate() },
 			admit:       (*View).admitTrafficPolicy,
 			apply: func(tx *Txn, c *health.SetTrafficPolicy) Result {
 				return tx.editTrafficPolicy(c.Policy.Service, c.Next, c.CAS)
@@ -62,13 +62,13 @@ var healthDomain = domain{
 		},
 		command[health.SetDrain]{
 			kind: 78, since: drainVersion, grows: never[health.SetDrain], metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
-			validate: (*health.SetDrain).Check,
+			validate: (*health.SetDrain).Validate,
 			admit:    func(v *View, c *health.SetDrain) error { return v.Health.AdmitDrain(c.Target) },
 			returns:  typed(78, (*Txn).setDrain),
 		},
 		command[health.DeleteDrain]{
 			kind: 79, since: drainVersion, grows: never[health.DeleteDrain], metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
-			validate: func(c *health.DeleteDrain) error { return c.Target.Check() },
+			validate: func(c *health.DeleteDrain) error { return c.Target.Validate() },
 			returns:  typed(78, (*Txn).deleteDrain),
 		},
 	},
@@ -159,7 +159,7 @@ var healthDomain = domain{
 		},
 		query[health.DrainPreview, *health.DrainEffect]{
 			kind: 78, response: 78,
-			validate: func(q *health.DrainPreview) error { return q.Command.Check() },
+			validate: func(q *health.DrainPreview) error { return q.Command.Validate() },
 			read:     (*View).previewDrain,
 		},
 		query[health.Drains, []health.DrainStatus]{

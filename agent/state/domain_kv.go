@@ -13,17 +13,17 @@ var kvTable = table[kv.Table, *kv.Txn]{
 	empty:   kv.NewTable,
 	rows:    kv.Table.Rows,
 	begin:   beginKV,
-	advance: (*kv.Txn).GoOn,
+	advance: (*kv.Txn).Continue,
 }.spec()
 
-// deletionsVersion is the protocol version that introduced [kv.Txn.MarkPrefixes] and
+// deletionsVersion is the protocol version that introduced [kv.Txn.KeepPrefixIndexes] and
 // [etcd.Txn.SkipDeleted].
 const deletionsVersion = 12
 
 func beginKV(t kv.Table, tx *Txn) *kv.Txn {
 	x := t.Txn(&tx.journal, tx.index, tx.at)
 	if tx.base.Protocol() >= deletionsVersion {
-		x.MarkPrefixes()
+		x.KeepPrefixIndexes()
 	}
 	return x
 }
@@ -37,7 +37,7 @@ var kvDomain = domain{
 	rows: []rowDecl{
 		row[kv.Entry]{kind: 16, fieldsSince: entryVersion, name: "KV", group: "KVS", indexes: entryIndexes},
 		row[kv.Tombstone]{kind: 17, name: "KVTombstone", group: "Tombstone", reclaimable: true},
-		row[kv.Mark]{kind: 18, name: "KVMark", group: "Index"},
+		row[kv.LastModified]{kind: 18, name: "KVMark", group: "Index"},
 		row[kv.Delay]{
 			kind: 19, since: 4, fieldsSince: delayVersion, name: "KVLockDelay",
 			indexes: func(r *kv.Delay) int { return indexEntries(2, len(r.Key)) },
@@ -141,7 +141,7 @@ func (tx *Txn) operateKey(o *kv.TxnOp) ([]*kv.Entry, error) {
 
 func validateWrite(c *kv.Write) error {
 	foldUUID(&c.Op.Session)
-	return c.Check()
+	return c.Validate()
 }
 
 // write applies a [kv.Write]. Locking with an unknown session is an error. Unlocking with an
@@ -172,7 +172,7 @@ func (v *View) locks(w *mvcc.Watch) ([]*kv.Lock, uint64) {
 		if v.history == nil {
 			break
 		}
-		if then, err := v.history.At(l.Fence); err == nil && then.Index == l.Fence {
+		if then, err := v.history.At(l.FencingToken); err == nil && then.Index == l.FencingToken {
 			l.Since = then.At
 		}
 	}
@@ -184,7 +184,7 @@ func entryIndexes(e *kv.Entry) int {
 	if e.Session != "" {
 		n += indexEntries(1, len(e.Session)+len(e.Key))
 	}
-	if e.Life != 0 {
+	if e.TTL != 0 {
 		n += indexEntries(1, 0)
 	}
 	return n
@@ -193,7 +193,7 @@ func entryIndexes(e *kv.Entry) int {
 // entryVersion returns the protocol version that a server needs to load the KV entry e, given the
 // fields that e uses.
 func entryVersion(e *kv.Entry) int {
-	if e.Fence != 0 || e.Life != 0 {
+	if e.FencingToken != 0 || e.TTL != 0 {
 		return 4
 	}
 	return 1

@@ -38,7 +38,7 @@ var migrationDomain = domain{
 	commands: []commandDecl{
 		command[migration.Step]{
 			kind: 8, since: MigrationVersion,
-			validate: (*migration.Step).Check,
+			validate: (*migration.Step).Validate,
 			admit: func(v *View, c *migration.Step) error {
 				_, err := v.Migration.Status().After(c, v.KV, v.At)
 				return err
@@ -50,7 +50,7 @@ var migrationDomain = domain{
 			namedPorts: func(c *migration.Import) bool {
 				return slices.ContainsFunc(c.Register, func(r health.Register) bool { return hasPorts(r.Service) })
 			},
-			validate: (*migration.Import).Check,
+			validate: (*migration.Import).Validate,
 			admit:    (*View).admitCopies,
 			apply:    func(tx *Txn, c *migration.Import) Result { return outcome(tx.importCopies(c)) },
 		},
@@ -74,7 +74,7 @@ func (tx *Txn) stepMigration(c *migration.Step) (*migration.Status, error) {
 	case migration.Undo:
 		// Undo returns the keys to Consul, which has no TTLs on keys. Remove the TTLs, so that the
 		// keys do not expire here either.
-		for _, e := range tx.base.KV.Mortal().Prefix(c.Prefix, nil) {
+		for _, e := range tx.base.KV.WithTTL().Prefix(c.Prefix, nil) {
 			tx.KV().Import(&kv.Set{Key: e.Key, Value: e.Value, Flags: e.Flags}, e.LockIndex)
 		}
 	case migration.Finish, migration.ForceFinish:
@@ -125,7 +125,7 @@ func (tx *Txn) importCopies(c *migration.Import) error {
 	if err := tx.base.Migration.Admit(c); err != nil {
 		return err
 	}
-	tx.migration().Mark(c)
+	tx.migration().RecordOwnership(c)
 	tx.ACL().Import(&c.ACL)
 	for _, k := range c.Keys {
 		tx.KV().Import(&kv.Set{Key: k.Key, Value: k.Value, Flags: k.Flags}, k.LockIndex)

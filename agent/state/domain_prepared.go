@@ -26,7 +26,7 @@ var preparedDomain = domain{
 			kind: 112, since: 4, fieldsSince: (*prepared.Query).MinProtocol, name: "PreparedQuery",
 			indexes: func(r *prepared.Query) int { return indexEntries(1+min(len(r.Name), 1)+min(len(r.Session), 1), 0) },
 		},
-		row[prepared.Mark]{kind: 113, since: 4, name: "PreparedQueryMark", group: "Index"},
+		row[prepared.LastModified]{kind: 113, since: 4, name: "PreparedQueryMark", group: "Index"},
 	},
 	commands: []commandDecl{
 		command[prepared.Create]{
@@ -87,7 +87,7 @@ var preparedDomain = domain{
 			kind: 116, response: 115,
 			rate:     inClass[prepared.ExecuteRemote](LookupClass),
 			services: func(q *prepared.ExecuteRemote, _ bool) []string { return []string{q.Service.Service} },
-			validate: (*prepared.ExecuteRemote).Check,
+			validate: (*prepared.ExecuteRemote).Validate,
 			read: func(v *View, q *prepared.ExecuteRemote, w *mvcc.Watch) reply[*prepared.Found] {
 				return single(q.Run(v.Catalog, v.Health, w))
 			},
@@ -130,5 +130,5 @@ func (v *View) checkPreparedName(q *prepared.Query) error {
 func validatePrepared(q *prepared.Query) error {
 	foldUUID(&q.ID)
 	foldUUID(&q.Session)
-	return q.Check()
+	return q.Validate()
 }

@@ -23,7 +23,7 @@ var sessionDomain = domain{
 	store: sessionStore,
 	rows: []rowDecl{
 		row[session.Session]{kind: 96, since: 4, name: "Session", indexes: sessionIndexes},
-		row[session.Mark]{kind: 97, since: 4, name: "SessionMark", group: "Index"},
+		row[session.LastModified]{kind: 97, since: 4, name: "SessionMark", group: "Index"},
 	},
 	commands: []commandDecl{
 		command[session.Create]{
@@ -123,5 +123,5 @@ func validateSession(c *session.Create) error {
 	if c.Session.Behavior == "" {
 		c.Session.Behavior = session.Release
 	}
-	return c.Check()
+	return c.Validate()
 }

@@ -44,7 +44,7 @@ var znodeDomain = domain{
 				if v.Znodes.Importing() { // reject before the log, or client retries would fill it
 					return imports.ErrInProgress
 				}
-				return c.Check()
+				return c.Validate()
 			},
 			returns: typed(37, func(tx *Txn, c *znode.Connect) (*znode.SessionRef, error) { return tx.Znodes().Connect(c) }),
 		},
@@ -72,17 +72,17 @@ var znodeDomain = domain{
 		command[znode.Import]{
 			kind: 72, since: 6,
 			fieldsSince: func(c *znode.Import) int { return importVersion(&c.State) },
-			admit:       func(_ *View, c *znode.Import) error { return c.Check() },
+			admit:       func(_ *View, c *znode.Import) error { return c.Validate() },
 			quota:       func(c *znode.Import, q Quotas) (*int64, int64) { return &c.Quota, q.ZooKeeper },
 			apply:       func(tx *Txn, c *znode.Import) Result { return outcome(tx.Znodes().Import(c)) },
 		},
 	},
-	// These queries never mark a reply as missing. For a missing result, [View.News] would consult
+	// These queries never mark a reply as missing. For a missing result, [View.Changed] would consult
 	// the history, which does not include the ZooKeeper store.
 	queries: []queryDecl{
 		query[znode.Get, *znode.Node]{
 			kind: 32, response: 32,
-			validate: (*znode.Get).Check,
+			validate: (*znode.Get).Validate,
 			read: func(v *View, q *znode.Get, w *mvcc.Watch) (r reply[*znode.Node]) {
 				r.value, r.changed, r.err = v.Znodes.Get(q, w)
 				return r
@@ -90,7 +90,7 @@ var znodeDomain = domain{
 		},
 		query[znode.Children, *znode.ChildPage]{
 			kind: 33, response: 33,
-			validate: func(q *znode.Children) error { return q.Parent.Check() },
+			validate: func(q *znode.Children) error { return q.Parent.Validate() },
 			read: func(v *View, q *znode.Children, w *mvcc.Watch) (r reply[*znode.ChildPage]) {
 				r.value, r.changed, r.err = v.Znodes.Children(q, w)
 				return r

@@ -47,8 +47,8 @@ func TestConcurrentDrainsLeaveAnInstance(t *testing.T) {
 
 func TestDrainChangesTheVersionOfPublishedWeights(t *testing.T) {
 	l := begunCluster(t, 1).run(webOn("a", "web", health.Passing), &health.SetTrafficPolicy{Policy: health.TrafficPolicy{Service: "web", WeightTag: "w="}})
-	before, _ := l.View().Answer(&catalog.Services{}, nil)
-	if after, _ := l.run(drainOf("a")).View().Answer(&catalog.Services{}, nil); reflect.DeepEqual(before.Value, after.Value) {
+	before, _ := l.View().Query(&catalog.Services{}, nil)
+	if after, _ := l.run(drainOf("a")).View().Query(&catalog.Services{}, nil); reflect.DeepEqual(before.Value, after.Value) {
 		t.Errorf("the list of services is still %v", after.Value)
 	}
 }
@@ -86,9 +86,9 @@ func TestDrainsInRandomHistories(t *testing.T) {
 		model := map[health.DrainTarget]bool{}
 		for step := range 150 {
 			before, cmd := l.View(), randomDrainCommand(r)
-			watches, answers := make([]mvcc.Watch, len(queries)), make([]Answer, len(queries))
+			watches, answers := make([]mvcc.Watch, len(queries)), make([]QueryResult, len(queries))
 			for i, q := range queries {
-				answers[i], _ = before.Answer(q, &watches[i])
+				answers[i], _ = before.Query(q, &watches[i])
 			}
 			result := l.do(cmd)
 			switch c := cmd.(type) {
@@ -99,7 +99,7 @@ func TestDrainsInRandomHistories(t *testing.T) {
 			}
 			where := fmt.Sprintf("seed %d, step %d, %T%+v", seed, step, cmd, cmd)
 			for i, q := range queries {
-				now, _ := l.View().Answer(q, nil)
+				now, _ := l.View().Query(q, nil)
 				if !reflect.DeepEqual(now.Value, answers[i].Value) && (now.Index <= answers[i].Index || !fired(&watches[i])) {
 					t.Fatalf("%s: %T changes, with the index going from %d to %d, but does not wake", where, q, answers[i].Index, now.Index)
 				}
@@ -131,7 +131,7 @@ func randomDrainCommand(r *rand.Rand) any {
 
 func checkDrained(t *testing.T, where string, v *View, model map[health.DrainTarget]bool) {
 	t.Helper()
-	read := func(q any) []*health.Check { a, _ := v.Answer(q, nil); return a.Value.([]*health.Check) }
+	read := func(q any) []*health.Check { a, _ := v.Query(q, nil); return a.Value.([]*health.Check) }
 	for _, name := range []string{"web0", "web1"} {
 		entries, _ := v.Health.Service(v.Catalog, &health.ServiceQuery{Service: name}, nil)
 		selected, _ := v.Health.Select(v.Catalog, &health.ServiceQuery{Service: name}, health.Caller{}, nil)
@@ -168,7 +168,7 @@ func checkDrained(t *testing.T, where string, v *View, model map[health.DrainTar
 // or ended between the two views.
 func checkStream(t *testing.T, where string, before, after *View) {
 	t.Helper()
-	followed, drained := health.Followed{Kind: health.FollowService, Name: "web0"}, map[rowKey]bool{}
+	followed, drained := health.Watched{Kind: health.WatchService, Name: "web0"}, map[rowKey]bool{}
 	note := func(entries []health.Entry, present bool) {
 		for _, e := range entries {
 			drained[rowKey{e.Node.Name, e.Service.ID}] = present && e.Drained()

@@ -1,11 +1,11 @@
 package state
 
-// AnswerFiltered executes q and passes the result through an ACL filter, which may be nil.
+// QueryFiltered executes q and passes the result through an ACL filter, which may be nil.
 //
-// Unlike [View.Answer], it returns an error for a purged value only if that value remains after
+// Unlike [View.Query], it returns an error for a purged value only if that value remains after
 // filtering. An error for a hidden key would reveal that the key exists, and would prevent the
 // caller from reading the other keys.
-func (v *View) AnswerFiltered(q any, filter func(any) (any, bool)) (value any, removed bool, err error) {
+func (v *View) QueryFiltered(q any, filter func(any) (any, bool)) (value any, removed bool, err error) {
 	a, err := v.read(q, nil)
 	if err != nil {
 		return nil, false, err

@@ -100,13 +100,13 @@ func TestVerdicts(t *testing.T) {
 			for _, cmd := range c.commands {
 				var watch mvcc.Watch
 				watch.Add(l.View().Gone())
-				before, _ := l.View().Answer(q, &watch)
-				after, _ := l.run(cmd).View().Answer(q, nil)
+				before, _ := l.View().Query(q, &watch)
+				after, _ := l.run(cmd).View().Query(q, nil)
 				if fmt.Sprint(before.Value) != fmt.Sprint(after.Value) && (after.Index <= before.Index || !watch.Wait(t.Context(), time.After(time.Minute))) {
 					t.Errorf("%T does not wake a blocking query", cmd)
 				}
 			}
-			if got, _ := l.View().Answer(q, nil); fmt.Sprint(got.Value) != fmt.Sprint([]health.Verdict{c.instance, c.instance, c.node}) {
+			if got, _ := l.View().Query(q, nil); fmt.Sprint(got.Value) != fmt.Sprint([]health.Verdict{c.instance, c.instance, c.node}) {
 				t.Errorf("got %v, want %v for the instance and %v for the node", got.Value, c.instance, c.node)
 			}
 			l.checkRestarts()

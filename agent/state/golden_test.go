@@ -127,7 +127,7 @@ func TestGoldenExchange(t *testing.T) {
 	}
 	for _, kind := range queryKinds() {
 		q := newQuery(kind)
-		a, err := newView().Answer(q, nil)
+		a, err := newView().Query(q, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +136,7 @@ func TestGoldenExchange(t *testing.T) {
 		add("query", kind, b, err)
 		value := variants(t, reflect.TypeOf(a.Value))[1]
 		answer := schema.responses.of(value).kind
-		b, err = EncodeAnswer(value)
+		b, err = EncodeQueryResult(value)
 		add("answer", answer, b, err)
 	}
 	for _, c := range schema.commands.all {
@@ -165,7 +165,7 @@ func TestGoldenExchange(t *testing.T) {
 				}
 				continue
 			}
-			b, err := EncodeAnswer(value)
+			b, err := EncodeQueryResult(value)
 			again(t, g, b, err)
 		case "result":
 			r, err := DecodeResult(g.data)

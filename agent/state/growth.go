@@ -78,14 +78,14 @@ func (v *View) exemptBytes(c mvcc.Change, newChecks map[[2]string]int) int {
 				return 0
 			}
 		}
-		return min(growth, checkSlack+AnswerSize(after.ServiceTags))
+		return min(growth, checkSlack+QueryResultSize(after.ServiceTags))
 	case *shared.Replacement: // an instance must be able to change its address
 		return growth
 	case *shared.Check: // the health.Check case limits the number of new checks
 		return min(growth, checkSlack)
-	case *health.Mark: // created with a service's first check
+	case *health.LastModified: // created with a service's first check
 		return growth
-	case *kv.Mark: // replaces a tombstone
+	case *kv.LastModified: // replaces a tombstone
 		return growth
 	case *acl.Policy, *acl.Role, *acl.Token, *acl.AuthMethod, *acl.BindingRule:
 		if c.Before != nil { // a longer version may restrict access further

@@ -100,7 +100,7 @@ func retained(changes []mvcc.Change, j *mvcc.Journal) int {
 		// example for a long list of short strings.
 		replaced := 0
 		for _, c := range changes[:min(len(changes), MaxHistoryChanges)] {
-			replaced += AnswerSize(c.Before)
+			replaced += QueryResultSize(c.Before)
 		}
 		rows = max(rows, replaced)
 	}

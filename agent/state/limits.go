@@ -44,9 +44,9 @@ const (
 	// much further back than the history, so that a [CheckHash] from several minutes ago can still
 	// be compared.
 	maxHashes = 1 << 16
-	// MaxArchiveSize is a sanity limit in bytes on a snapshot file and the state in it.
+	// MaxSnapshotFileSize is a sanity limit in bytes on a snapshot file and the state in it.
 	// The practical limit is the memory of the servers.
-	MaxArchiveSize = 1 << 40
+	MaxSnapshotFileSize = 1 << 40
 	// memoryReserve is how many bytes of memory must remain available while a snapshot file is
 	// loaded. The reserve is checked after every memoryCheckBytes of rows. Each row counts with its
 	// encoded size plus rowOverhead, which stands for its tree nodes.

@@ -21,7 +21,7 @@ type Machine struct {
 	// OnMismatch is called when this server's state hash differs from the hash in a [CheckHash]
 	// command. It is called only once until the state is replaced. It must return quickly, because
 	// it delays the next log entries. Set it before any entry is applied.
-	OnMismatch func(index uint64, want, have mvcc.Sum)
+	OnMismatch func(index uint64, want, have mvcc.Hash)
 
 	// OnHalt is called once, with the reason, when the machine halts at an entry that it cannot
 	// decode; see [Machine.Halted]. It must return quickly. Set it before any entry is applied. If
@@ -148,8 +148,8 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 func (s snapshot) Release() {}
 
 // Recount recomputes the state hash from all rows.
-func (v *View) Recount() mvcc.Sum {
-	var sum mvcc.Sum
+func (v *View) Recount() mvcc.Hash {
+	var sum mvcc.Hash
 	rows := newRowEncoder()
 	var buf []byte
 	v.Rows(func(row any) bool {

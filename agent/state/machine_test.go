@@ -156,8 +156,8 @@ func answers(t *testing.T, what string, got, want *View) {
 			&acl.Tokens{}, &acl.TokenQuery{Secret: acl.Secret(fmt.Sprintf("name-%d", i))})
 	}
 	for _, q := range queries {
-		g, err1 := got.Answer(q, nil)
-		w, err2 := want.Answer(q, nil)
+		g, err1 := got.Query(q, nil)
+		w, err2 := want.Query(q, nil)
 		if err1 != nil || err2 != nil || !reflect.DeepEqual(g, w) {
 			t.Errorf("%s: %T%+v answers %+v (%v), want %+v (%v)", what, q, q, g, err1, w, err2)
 		}

@@ -129,9 +129,9 @@ func rowBytes(row any) int {
 		return 0
 	}
 	if indexes := rowSpecOf(row).indexes; indexes != nil {
-		return AnswerSize(row) + indexes(row)
+		return QueryResultSize(row) + indexes(row)
 	}
-	return AnswerSize(row) + indexEntries(1, 0)
+	return QueryResultSize(row) + indexEntries(1, 0)
 }
 
 // indexEntries estimates the memory of n entries in an [mvcc.Map]. keyBytes is the total length of

@@ -60,14 +60,14 @@ var generatedRows = map[string]func(rowShape) any{
 	"KV": func(s rowShape) any {
 		return &kv.Entry{Key: s.id + strings.Join(s.list, "/"), Value: s.data, Session: strings.Join(s.list[:min(len(s.list), 6)], "")}
 	},
-	"KVMark":      func(s rowShape) any { return &kv.Mark{Name: "prefix/" + s.id + s.text} },
+	"KVMark":      func(s rowShape) any { return &kv.LastModified{Name: "prefix/" + s.id + s.text} },
 	"KVTombstone": func(s rowShape) any { return &kv.Tombstone{Key: s.id + s.text} },
 	"KVLockDelay": func(s rowShape) any { return &kv.Delay{Key: s.id + s.text} },
 	"Node":        func(s rowShape) any { return &catalog.Node{Name: s.id, Address: s.text, Meta: s.pairs} },
 	"Service": func(s rowShape) any {
 		return &catalog.Service{Node: "node", ID: s.id, Name: "web", Tags: s.list, Meta: s.pairs, Proxy: s.data, Ports: append(catalog.Ports(nil), somePorts...)}
 	},
-	"CatalogMark": func(s rowShape) any { return &catalog.Mark{Name: "service/" + s.id + s.text} },
+	"CatalogMark": func(s rowShape) any { return &catalog.LastModified{Name: "service/" + s.id + s.text} },
 	"NodeSync":    func(s rowShape) any { return &nodeSync{Node: s.id} },
 	"Coordinate":  func(s rowShape) any { return &catalog.Coordinate{Node: s.id} },
 	"Check": func(s rowShape) any {

@@ -36,7 +36,7 @@ func TestMigrationIsEnforcedInApply(t *testing.T) {
 			Register: []health.Register{{Registration: catalog.Registration{Node: stale}}}, Deregister: []catalog.Deregister{{Node: "joined"}}}, false},
 		{&acl.DeletePolicy{ID: "p"}, true},
 		{&migration.Step{Action: migration.Handover, Epoch: 1, Prefix: "app/"}, false},
-		{&kv.Write{Op: kv.TxnOp{Verb: kv.VerbSet, Key: "app/a"}, Life: time.Hour}, false}, // index 11
+		{&kv.Write{Op: kv.TxnOp{Verb: kv.VerbSet, Key: "app/a"}, TTL: time.Hour}, false}, // index 11
 		{&migration.Import{Epoch: 1}, true},
 		{&migration.Import{Epoch: 2, Keys: []migration.Key{{Key: "app/a"}}}, true},
 		{&migration.Step{Action: migration.Undo, Epoch: 2, Prefix: "app/", Index: 10}, true},
@@ -62,7 +62,7 @@ func TestMigrationIsEnforcedInApply(t *testing.T) {
 	if n, _ := v.Catalog.Node(&catalog.NodeQuery{Name: "joined"}, nil); n == nil || n.Address != "agent" {
 		t.Errorf("an import changed a member's node to %+v", n)
 	}
-	if v.KV.Mortal().Len() != 0 {
+	if v.KV.WithTTL().Len() != 0 {
 		t.Error("a key that returned to Consul still has a TTL")
 	}
 }

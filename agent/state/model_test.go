@@ -57,13 +57,13 @@ func (w *world) clone() *world {
 // put writes an entry. If its value, flags and lock are unchanged, only its TTL restarts.
 func (w *world) put(e kv.Entry) {
 	e.Version, e.CreateIndex, e.ModifyIndex = 1, w.index, w.index
-	if e.Life != 0 {
-		e.Born, e.BornAt = w.index, w.at
+	if e.TTL != 0 {
+		e.TTLIndex, e.TTLStartedAt = w.index, w.at
 	}
 	if old, ok := w.keys[e.Key]; ok {
 		e.Version, e.CreateIndex = old.Version+1, old.CreateIndex
 		if bytes.Equal(old.Value, e.Value) && old.Flags == e.Flags && old.Session == e.Session && old.LockIndex == e.LockIndex {
-			old.Life, old.Born, old.BornAt = e.Life, e.Born, e.BornAt
+			old.TTL, old.TTLIndex, old.TTLStartedAt = e.TTL, e.TTLIndex, e.TTLStartedAt
 			e = old
 		}
 	}
@@ -73,7 +73,7 @@ func (w *world) put(e kv.Entry) {
 // operate executes a KV operation, and reports whether it succeeded.
 func (w *world) operate(o *kv.TxnOp, life time.Duration) bool {
 	old, there := w.keys[o.Key]
-	e := kv.Entry{Key: o.Key, Value: o.Value, Flags: o.Flags, Session: old.Session, Fence: old.Fence, Life: life}
+	e := kv.Entry{Key: o.Key, Value: o.Value, Flags: o.Flags, Session: old.Session, FencingToken: old.FencingToken, TTL: life}
 	current := there && old.ModifyIndex == o.Index
 	holds := there && old.Session != "" && old.Session == o.Session
 	switch o.Verb {
@@ -90,14 +90,14 @@ func (w *world) operate(o *kv.TxnOp, life time.Duration) bool {
 		}
 		e.LockIndex = old.LockIndex
 		if !holds {
-			e.Session, e.Fence, e.LockIndex = o.Session, w.index, old.LockIndex+1
+			e.Session, e.FencingToken, e.LockIndex = o.Session, w.index, old.LockIndex+1
 		}
 		w.put(e)
 	case kv.VerbUnlock:
 		if !holds {
 			return false
 		}
-		e.Session, e.Fence, e.LockIndex = "", 0, old.LockIndex
+		e.Session, e.FencingToken, e.LockIndex = "", 0, old.LockIndex
 		w.put(e)
 	case kv.VerbDelete:
 		delete(w.keys, o.Key)
@@ -123,7 +123,7 @@ func (w *world) operate(o *kv.TxnOp, life time.Duration) bool {
 }
 
 func (w *world) held(key string, fence uint64) bool {
-	return w.keys[key].Session != "" && w.keys[key].Fence == fence
+	return w.keys[key].Session != "" && w.keys[key].FencingToken == fence
 }
 
 // endSession ends a session, and applies the effects on its locks, prepared queries and checks.
@@ -140,7 +140,7 @@ func (w *world) endSession(id string) {
 		if s.Behavior == session.Delete {
 			delete(w.keys, key)
 		} else {
-			e.Session, e.Fence, e.Version, e.ModifyIndex = "", 0, e.Version+1, w.index
+			e.Session, e.FencingToken, e.Version, e.ModifyIndex = "", 0, e.Version+1, w.index
 			w.keys[key] = e
 		}
 		if s.LockDelay > 0 {
@@ -304,15 +304,15 @@ func (w *world) do(cmd any) string {
 			w.endSession(id)
 		}
 	case *kv.Write:
-		if c.Lock != "" && !w.held(c.Lock, c.Fence) {
+		if c.Lock != "" && !w.held(c.Lock, c.FencingToken) {
 			// A write with a wrong fencing token fails before its session is checked.
 			done = false
 			break
 		}
-		done = w.operate(&c.Op, c.Life)
+		done = w.operate(&c.Op, c.TTL)
 	case *kv.Expire:
 		for _, l := range c.Lives {
-			if e := w.keys[l.Key]; e.Life != 0 && e.Born == l.Born {
+			if e := w.keys[l.Key]; e.TTL != 0 && e.TTLIndex == l.TTLIndex {
 				delete(w.keys, l.Key)
 			}
 		}
@@ -464,9 +464,9 @@ func (w *world) commandFor(r *rand.Rand) any {
 		}
 		expire := &kv.Expire{}
 		for key, e := range w.keys {
-			expire.Lives = append(expire.Lives, kv.Life{Key: key, Born: e.Born - uint64(r.IntN(2))})
+			expire.Lives = append(expire.Lives, kv.TTLPeriod{Key: key, TTLIndex: e.TTLIndex - uint64(r.IntN(2))})
 		}
-		slices.SortFunc(expire.Lives, func(a, b kv.Life) int { return strings.Compare(a.Key, b.Key) })
+		slices.SortFunc(expire.Lives, func(a, b kv.TTLPeriod) int { return strings.Compare(a.Key, b.Key) })
 		return expire
 	case 10, 11, 12:
 		return w.queryFor(r)
@@ -490,10 +490,10 @@ func (w *world) commandFor(r *rand.Rand) any {
 	c := &kv.Write{Op: *w.operationFor(r, writes)}
 	if r.IntN(3) == 0 {
 		c.Lock = anyOf(r, "k1 k2")
-		c.Fence = max(1, w.keys[c.Lock].Fence-uint64(r.IntN(2)))
+		c.FencingToken = max(1, w.keys[c.Lock].FencingToken-uint64(r.IntN(2)))
 	}
 	if (c.Op.Verb == kv.VerbSet || c.Op.Verb == kv.VerbCAS) && r.IntN(3) == 0 {
-		c.Life = time.Duration(1+r.IntN(3)) * time.Second
+		c.TTL = time.Duration(1+r.IntN(3)) * time.Second
 	}
 	return c
 }
@@ -508,7 +508,7 @@ func (w *world) operationFor(r *rand.Rand, verbs string) *kv.TxnOp {
 	if r.IntN(3) > 0 {
 		o.Index = e.ModifyIndex
 		if o.Verb == kv.VerbCheckFence {
-			o.Index = e.Fence
+			o.Index = e.FencingToken
 		}
 	}
 	if e.Session != "" && r.IntN(2) == 0 {
@@ -615,7 +615,7 @@ func runModel(t *testing.T, seed uint64) {
 				t.Fatalf("seed %d, step %d: %q leads to the query %q, want %q of\n%s", seed, step, name, found, want, w)
 			}
 		}
-		if lock, ok := cmd.(*kv.Write); ok && result.Fence != 0 && result.Fence != w.keys[lock.Op.Key].Fence {
+		if lock, ok := cmd.(*kv.Write); ok && result.Fence != 0 && result.Fence != w.keys[lock.Op.Key].FencingToken {
 			t.Fatalf("seed %d, step %d: %+v gives the fence %d", seed, step, lock, result.Fence)
 		}
 		if step%97 == 0 {

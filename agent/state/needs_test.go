@@ -24,9 +24,9 @@ func TestMinProtocol(t *testing.T) {
 		cause   string
 	}{
 		{&kv.Entry{Key: "a"}, FirstVersion, ""},
-		{&kv.Entry{Key: "a", Life: 1}, 4, "KV"},
-		{&acl.Mark{Name: "tokens"}, 3, "ACLMark"},
-		{&acl.Mark{Name: "source/01"}, 6, "ACL replication"},
+		{&kv.Entry{Key: "a", TTL: 1}, 4, "KV"},
+		{&acl.LastModified{Name: "tokens"}, 3, "ACLMark"},
+		{&acl.LastModified{Name: "source/01"}, 6, "ACL replication"},
 		{&health.Drain{}, 11, "Drain"},
 		{&health.TrafficPolicy{}, 6, "TrafficPolicy"},
 		{&health.TrafficPolicy{WeightMeta: "weight"}, 10, "TrafficPolicy"},

@@ -58,7 +58,7 @@ func (v *View) KeyChanges(since uint64) (changes []KeyChange) {
 	return changes
 }
 
-// Conceal returns the view v, which [View.Past] has returned, without the values of the given keys.
+// Conceal returns the view v, which [View.AsOf] has returned, without the values of the given keys.
 // The caller selects those keys from the result of [View.KeyChanges]. Conceal returns an error with
 // code [mvcc.Compacted] if v is no longer in the history, because that result may then be incomplete.
 func (v *View) Conceal(keys iter.Seq[string]) (*View, error) {

@@ -17,11 +17,11 @@ func TestPurgedValuesAreNotReadAsEmpty(t *testing.T) {
 	mustSubmit(t, m, &kv.Set{Key: "b"}, &kv.Set{Key: "a", Value: []byte("secret")},
 		&kv.Write{Op: kv.TxnOp{Verb: kv.VerbDelete, Key: "a"}, Purge: true})
 	now := m.View()
-	then, _, err := now.Past(mvcc.Past{Index: 2}, time.Now())
+	then, _, err := now.AsOf(mvcc.PointInTime{Index: 2}, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := []health.Followed{{Kind: health.FollowPrefix}}
+	all := []health.Watched{{Kind: health.WatchPrefix}}
 	for _, c := range []struct {
 		view  *View
 		query any
@@ -35,7 +35,7 @@ func TestPurgedValuesAreNotReadAsEmpty(t *testing.T) {
 		{now, &health.Changes{Of: all, Since: 1}, mvcc.Compacted},
 		{now, &health.Changes{Of: all, Since: 2}, 0},
 	} {
-		if _, err := c.view.Answer(c.query, nil); mvcc.CodeOf(err) != c.want {
+		if _, err := c.view.Query(c.query, nil); mvcc.CodeOf(err) != c.want {
 			t.Errorf("%#v: got %v, want code %d", c.query, err, c.want)
 		}
 	}

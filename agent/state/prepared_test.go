@@ -42,12 +42,12 @@ func TestWhoFollowsAQueryHearsOfChanges(t *testing.T) {
 	} {
 		w := &mvcc.Watch{}
 		ask := &prepared.Execute{Name: "X", Address: "10.0.0.2"}
-		before, err := m.View().Answer(ask, w)
+		before, err := m.View().Query(ask, w)
 		if err != nil {
 			t.Fatal(err)
 		}
 		apply(c.cmd)
-		after, err := m.View().Answer(ask, nil)
+		after, err := m.View().Query(ask, nil)
 		if moved := after.Index > before.Index; err != nil || moved != c.moves || moved && after.Index != index {
 			t.Errorf("%s: the index went from %d to %d, %v, want a change: %v", c.what, before.Index, after.Index, err, c.moves)
 		}

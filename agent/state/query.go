@@ -52,7 +52,7 @@ type query[Q, R any] struct {
 	same func(a, b R) bool
 }
 
-// reply is the typed form of an [Answer].
+// reply is the typed form of an [QueryResult].
 type reply[R any] struct {
 	value   R
 	changed uint64
@@ -86,7 +86,7 @@ type querySpec struct {
 	rate       func(any) RateShare
 	services   func(any, bool) []string
 	validate   func(any) error
-	read       func(*View, any, *mvcc.Watch) (Answer, error)
+	read       func(*View, any, *mvcc.Watch) (QueryResult, error)
 	cacheKey   func(any) string
 	cacheIndex func(*View, any, *mvcc.Watch) uint64
 	cacheIf    func(any) bool
@@ -111,9 +111,9 @@ func (d query[Q, R]) spec() *querySpec {
 		lastChange:  d.lastChange,
 		new:         newOf[Q],
 		validate:    erase(d.validate),
-		read: func(v *View, q any, w *mvcc.Watch) (Answer, error) {
+		read: func(v *View, q any, w *mvcc.Watch) (QueryResult, error) {
 			r := d.read(v, q.(*Q), w)
-			return Answer{Value: r.value, Changed: r.changed, Missing: r.missing}, r.err
+			return QueryResult{Value: r.value, Changed: r.changed, Missing: r.missing}, r.err
 		},
 		cacheKey:   erase(d.cacheKey),
 		cacheIndex: func(v *View, q any, w *mvcc.Watch) uint64 { return d.cacheIndex(v, q.(*Q), w) },

@@ -25,7 +25,7 @@ func TestServicesRead(t *testing.T) {
 		{&catalog.Services{}, false, nil},
 		{&catalog.Services{}, true, nil},
 		{&health.StateChecks{}, true, []string{""}},
-		{&health.Changes{Of: []health.Followed{{Kind: health.FollowService, Name: "web"}, {Kind: health.FollowKey, Name: "db"}}}, true, []string{"web"}},
+		{&health.Changes{Of: []health.Watched{{Kind: health.WatchService, Name: "web"}, {Kind: health.WatchKey, Name: "db"}}}, true, []string{"web"}},
 		{&catalog.Nodes{}, true, nil},
 	} {
 		if got := ServicesRead(c.q, c.blocks); !slices.Equal(got, c.want) {

@@ -55,7 +55,7 @@ func (r *recentResults) add(logs []*raft.Log, results []any) {
 		result := results[i].(Result)
 		size := len(result.Payload)
 		if result.Err != nil || result.Txn != nil || result.ACL != nil || result.Session != nil {
-			size = AnswerSize(results[i])
+			size = QueryResultSize(results[i])
 		}
 		if size > maxRecentResultBytes {
 			result, size = Result{Err: errOversized}, 0

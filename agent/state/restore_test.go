@@ -222,7 +222,7 @@ func TestOnlyAnUploadClearsAMismatch(t *testing.T) {
 	l := newLogged(t, today)
 	l.lock("first", 0)
 	check := l.Check()
-	check.Hash = mvcc.Sum{}
+	check.Hash = mvcc.Hash{}
 	l.do(check)
 	for _, cmd := range []any{&ResetTime{}, &RaiseIndex{Floor: 1000}, &Restore{}} {
 		if l.do(cmd); l.Mismatch() == nil {

@@ -60,7 +60,7 @@ func typed[C, R any](response byte, apply func(*Txn, *C) (*R, error)) typedApply
 
 // ResultWith returns a successful result that carries value, which must have a
 // declared response type. It is for commands that the leader executes without a log entry.
-func ResultWith(value any) Result { return withPayload(EncodeAnswer(value)) }
+func ResultWith(value any) Result { return withPayload(EncodeQueryResult(value)) }
 
 func withPayload(payload []byte, err error) Result {
 	if err != nil {

@@ -123,7 +123,7 @@ func (v *View) admitShared(c *shared.Register) error {
 	case added > 0 && own > shared.MaxInstanceChecks:
 		return refusal(mvcc.TooLarge, "%d checks exceed the limit of %d per service", own, shared.MaxInstanceChecks)
 	}
-	return checkCopiedTags(own * AnswerSize(service.Tags))
+	return checkCopiedTags(own * QueryResultSize(service.Tags))
 }
 
 func (tx *Txn) registerShared(c *shared.Register) error {

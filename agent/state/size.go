@@ -9,9 +9,9 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// AnswerSize estimates how many bytes a response keeps alive. It includes rows that
+// QueryResultSize estimates how many bytes a response keeps alive. It includes rows that
 // are shared with the state, because a cached response can outlive them.
-func AnswerSize(value any) int {
+func QueryResultSize(value any) int {
 	n := 0
 	switch rows := value.(type) {
 	case []health.Entry:

@@ -67,7 +67,7 @@ func WriteSnapshot(w io.Writer, v *View) error {
 	if _, err := out.Write(head); err != nil {
 		return err
 	}
-	var written mvcc.Sum
+	var written mvcc.Hash
 	counts, err := writeRows(out, v, func(row []byte) { written = written.Add(mvcc.HashRow(row)) })
 	if err != nil {
 		return err
@@ -196,7 +196,7 @@ type snapshotReader struct {
 	readOptions
 	body    *decoder
 	rows    *rowEncoder
-	scanned mvcc.Sum // hash of the rows that were not kept
+	scanned mvcc.Hash // hash of the rows that were not kept
 
 	r   *bufio.Reader
 	sum hash.Hash
@@ -335,7 +335,7 @@ func (s *snapshotReader) end(v *View, counts map[byte]uint64) error {
 	if err != nil {
 		return err
 	}
-	if want := (mvcc.Sum{Hi: binary.BigEndian.Uint64(h), Lo: binary.BigEndian.Uint64(h[8:])}); v.sum != want {
+	if want := (mvcc.Hash{Hi: binary.BigEndian.Uint64(h), Lo: binary.BigEndian.Uint64(h[8:])}); v.sum != want {
 		return fmt.Errorf("damaged snapshot: its rows have the state hash %s instead of %s", v.sum, want)
 	}
 	whole := s.sum.Sum(nil)

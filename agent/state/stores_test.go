@@ -50,11 +50,11 @@ func TestHistoryOmitsStores(t *testing.T) {
 	if err != nil || len(steps) != 3 || steps[2].View.UsesStores() {
 		t.Fatalf("got %d steps, want 3 without store rows; error: %v", len(steps), err)
 	}
-	past, _, err := m.View().Past(mvcc.Past{Index: 5}, time.Now())
+	past, _, err := m.View().AsOf(mvcc.PointInTime{Index: 5}, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := past.Answer(&etcd.KeyQuery{Key: "k"}, nil); mvcc.CodeOf(err) != mvcc.Invalid {
+	if _, err := past.Query(&etcd.KeyQuery{Key: "k"}, nil); mvcc.CodeOf(err) != mvcc.Invalid {
 		t.Errorf("point-in-time read: %v", err)
 	}
 }
@@ -94,7 +94,7 @@ func TestReplacingStores(t *testing.T) {
 
 func TestEtcdSnapshotTrailer(t *testing.T) {
 	var archive bytes.Buffer
-	if _, err := WriteArchive(&archive, machineWithStores(t).View(), ArchiveMeta{}); err != nil {
+	if _, err := WriteSnapshotFile(&archive, machineWithStores(t).View(), SnapshotFileMeta{}); err != nil {
 		t.Fatal(err)
 	}
 	padded := append(archive.Bytes(), make([]byte, -archive.Len()&(etcdBlock-1))...)
@@ -108,7 +108,7 @@ func TestEtcdSnapshotTrailer(t *testing.T) {
 		{append(sum[:], make([]byte, 2*etcdBlock)...), "unexpected data"},
 		{make([]byte, sha256.Size), "checksum at its end"},
 	} {
-		_, _, err := InspectArchive(iotest.OneByteReader(bytes.NewReader(slices.Concat(padded, c.trailer))), InspectOptions{})
+		_, _, err := InspectSnapshotFile(iotest.OneByteReader(bytes.NewReader(slices.Concat(padded, c.trailer))), InspectOptions{})
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("trailer of %d bytes: got %v, want %q", len(c.trailer), err, c.want)
 		}

@@ -22,7 +22,7 @@ func (tx *Txn) editTrafficPolicy(service string, next func(old *health.TrafficPo
 // tags and metadata that it inherits from the current policy.
 func (v *View) admitTrafficPolicy(c *health.SetTrafficPolicy) error {
 	old, _ := v.Health.TrafficPolicy(c.Policy.Service, nil)
-	if err := c.Next(old).Check(); err != nil {
+	if err := c.Next(old).Validate(); err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "Invalid traffic policy: " + err.Error()}
 	}
 	return nil

@@ -71,7 +71,7 @@ func (tx *Txn) commit() *View {
 }
 
 // sum returns the state hash including the transaction's changes.
-func (tx *Txn) sum() mvcc.Sum { return tx.base.sum.Add(tx.journal.Delta()) }
+func (tx *Txn) sum() mvcc.Hash { return tx.base.sum.Add(tx.journal.Delta()) }
 
 // retainedChanges returns the changes that belong in the history.
 func (tx *Txn) retainedChanges() []mvcc.Change {

@@ -235,7 +235,7 @@ func TestTransactionsNameAllFailures(t *testing.T) {
 	m := stage(t)
 	before := m.View()
 	watch := &mvcc.Watch{}
-	if _, err := before.Answer(&kv.Get{Key: "a/k"}, watch); err != nil {
+	if _, err := before.Query(&kv.Get{Key: "a/k"}, watch); err != nil {
 		t.Fatal(err)
 	}
 	res := m.Apply(entry(t, 9, &health.Transaction{Ops: []health.TxnOp{
@@ -283,7 +283,7 @@ func TestTransactionIsOneIndex(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	for _, q := range []any{&kv.Get{Key: "x"}, &catalog.Nodes{}, &catalog.Services{}, &health.ServiceQuery{Service: "web"}} {
-		if a, err := m.View().Answer(q, nil); err != nil || a.Index != 9 {
+		if a, err := m.View().Query(q, nil); err != nil || a.Index != 9 {
 			t.Errorf("%T has index %d, %v", q, a.Index, err)
 		}
 	}
@@ -292,20 +292,20 @@ func TestTransactionIsOneIndex(t *testing.T) {
 func TestTransactionsThatReadAreQueries(t *testing.T) {
 	m := stage(t)
 	hash := m.View().Hash()
-	a, err := m.View().Answer(&health.Transaction{Ops: []health.TxnOp{
+	a, err := m.View().Query(&health.Transaction{Ops: []health.TxnOp{
 		onKey(kv.VerbGetTree, ""), onNode(catalog.VerbGet, "n1", "", 0), {},
 	}}, nil)
 	if err != nil || a.Index != 4 || len(a.Value.(*health.Outcome).Results) != 2 {
 		t.Errorf("got %+v, %v", a, err)
 	}
-	_, err = m.View().Answer(&health.Transaction{Ops: []health.TxnOp{onKey(kv.VerbSet, "x")}}, nil)
+	_, err = m.View().Query(&health.Transaction{Ops: []health.TxnOp{onKey(kv.VerbSet, "x")}}, nil)
 	if mvcc.CodeOf(err) != mvcc.Internal {
 		t.Errorf("a transaction that writes was answered: %v", err)
 	}
 	if m.View().Hash() != hash {
 		t.Error("a question changed the state")
 	}
-	if a, err := NewMachine().View().Answer(&health.Transaction{}, nil); err != nil || a.Index != 1 {
+	if a, err := NewMachine().View().Query(&health.Transaction{}, nil); err != nil || a.Index != 1 {
 		t.Errorf("before any write: %+v, %v", a, err)
 	}
 }

@@ -31,10 +31,10 @@ func TestCorruptRowEntersNoSnapshot(t *testing.T) {
 	entry.Value = []byte("valud")
 
 	var file bytes.Buffer
-	if _, err := WriteArchive(&file, l.View(), ArchiveMeta{}); !errors.Is(err, ErrCorrupt) {
+	if _, err := WriteSnapshotFile(&file, l.View(), SnapshotFileMeta{}); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("writing a snapshot file returns %v", err)
 	}
-	if _, _, err := VerifyArchive(&file, nil); err == nil {
+	if _, _, err := VerifySnapshotFile(&file, nil); err == nil {
 		t.Error("the partial file passes as a backup")
 	}
 	snapshot, _ := l.Snapshot()

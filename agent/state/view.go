@@ -21,7 +21,7 @@ type View struct {
 	// from the Raft index; see [View.LogIndex].
 	Index uint64
 	// At is the leader's time of the last command, in Unix milliseconds. It never decreases within
-	// an epoch; see [View.Line].
+	// an epoch; see [View.Epoch].
 	At int64
 
 	KV      kv.Table
@@ -41,7 +41,7 @@ type View struct {
 	protocol  mvcc.Map[*RecordProtocol]
 	syncs     mvcc.Map[*nodeSync]
 
-	sum    mvcc.Sum
+	sum    mvcc.Hash
 	memory footprint
 	// restored is the index of the last snapshot restore, or zero if there was none. Responses from
 	// before the restore had lower indexes, and no later response does.
@@ -49,7 +49,7 @@ type View struct {
 	epoch      uint64
 	epochEnded chan struct{} // closed when this view's epoch ends
 
-	present *View    // the view on which [View.Past] was called; if set, this view may have purged values
+	present *View    // the view on which [View.AsOf] was called; if set, this view may have purged values
 	history *History // the machine's history; nil if the view has no machine
 	derived *derived // the machine's cache; nil if the view has no machine
 	// partlyRetained is set if the view may have rows in a table that the history omits, such as
@@ -87,7 +87,7 @@ func newView() *View {
 
 // Hash returns the state hash: the sum modulo 2^128 of the hashes of all rows. Two servers that
 // have applied the same log have the same state hash.
-func (v *View) Hash() mvcc.Sum { return v.sum }
+func (v *View) Hash() mvcc.Hash { return v.sum }
 
 // Cluster returns the cluster's ID, or zero while there is none.
 func (v *View) Cluster() ClusterID {
@@ -99,13 +99,13 @@ func (v *View) Cluster() ClusterID {
 }
 
 // Gone returns a channel that is closed when v's epoch ends, because the state has been replaced as
-// a whole; see [View.Line]. Watchers must then read the current view.
+// a whole; see [View.Epoch]. Watchers must then read the current view.
 func (v *View) Gone() <-chan struct{} { return v.epochEnded }
 
-// Line returns v's epoch: the number of times that the machine's state was replaced as a whole
+// Epoch returns v's epoch: the number of times that the machine's state was replaced as a whole
 // before v, for example by loading a snapshot. The same index can stand for different contents in
 // different epochs.
-func (v *View) Line() uint64 { return v.epoch }
+func (v *View) Epoch() uint64 { return v.epoch }
 
 // Rows yields every persisted row in snapshot order. It stops and returns false if yield returns
 // false.

@@ -39,9 +39,9 @@ type Reasons struct {
 	// Instances are ordered by node and ID.
 	Instances []Reason `codec:"Instances"`
 	// Gone lists the instances that were removed within the history, most recently removed first.
-	// It has at most [MaxWhyGone] elements, and GoneCut is set if there were more.
-	Gone    []Reason `codec:"Gone"`
-	GoneCut bool     `codec:"GoneCut"`
+	// It has at most [MaxWhyGone] elements, and GoneTruncated is set if there were more.
+	Gone          []Reason `codec:"Gone"`
+	GoneTruncated bool     `codec:"GoneCut"`
 }
 
 // Reason describes one instance and its recent changes. For a removed instance, Service is its last
@@ -56,9 +56,9 @@ type Reason struct {
 	Registered *Step `codec:"Registered"`
 	Written    *Step `codec:"Written"`
 	// Changes lists the latest changes to the instance, its checks and its node, newest first. It
-	// has at most [MaxWhyChanges] elements, and Cut is set if the history has more.
-	Changes []InstanceChange `codec:"Changes"`
-	Cut     bool             `codec:"Cut"`
+	// has at most [MaxWhyChanges] elements, and Truncated is set if the history has more.
+	Changes   []InstanceChange `codec:"Changes"`
+	Truncated bool             `codec:"Cut"`
 	// These fields describe how traffic is distributed to the instance. They have the same meaning
 	// as the fields of the same names in [health.Entry].
 	Reweighted         bool `codec:"Reweighted,omitempty"`
@@ -84,10 +84,10 @@ type Reason struct {
 // CheckReason describes a check, and the writes that led to its current status.
 type CheckReason struct {
 	Check *health.Check `codec:"Check"`
-	// Turned is the write that gave the check its current status, and Written is the last write
+	// StatusChanged is the write that gave the check its current status, and Written is the last write
 	// that changed the check. Each is nil if that write is older than the history.
-	Turned  *Step `codec:"Turned"`
-	Written *Step `codec:"Written"`
+	StatusChanged *Step `codec:"Turned"`
+	Written       *Step `codec:"Written"`
 	// Runner and RemoveAfter are set only for checks of a shared node. Runner is the name of the
 	// server that runs the check, and RemoveAfter is the check's DeregisterCriticalServiceAfter.
 	Runner      string        `codec:"Runner,omitempty"`
@@ -112,7 +112,7 @@ const (
 	ChangeNodeRemoved  = "removed with node" // it was removed together with its node
 	ChangeNode         = "node changed"      // its node's address or ID changed
 	ChangeCheckAdded   = "check registered"  // a check that affects its health was added
-	ChangeCheckTurned  = "check turned"      // such a check changed its status
+	ChangeCheckStatus  = "check turned"      // such a check changed its status
 	ChangeCheckRemoved = "check removed"     // such a check was removed
 	ChangeRenamed      = "renamed"           // its ID passed from or to another service
 )
@@ -159,7 +159,7 @@ func (v *View) why(q *Why, w *mvcc.Watch) (*Reasons, uint64) {
 	if v.history != nil {
 		r.Begins, r.BeganAt = v.history.walkBack(v, t.step)
 	}
-	r.Instances, r.Gone, r.GoneCut = append(r.Instances, t.reasons[:t.numCurrent]...), append(r.Gone, t.reasons[t.numCurrent:]...), t.truncated
+	r.Instances, r.Gone, r.GoneTruncated = append(r.Instances, t.reasons[:t.numCurrent]...), append(r.Gone, t.reasons[t.numCurrent:]...), t.truncated
 	if len(t.reasons) > 0 {
 		r.Service = t.reasons[0].Service.Name
 	}
@@ -358,8 +358,8 @@ func (t *tracer) check(at Step, old, now *health.Check) {
 		if c.Written == nil && now != nil {
 			c.Written = &at
 		}
-		if c.Turned == nil && turned {
-			c.Turned = &at
+		if c.StatusChanged == nil && turned {
+			c.StatusChanged = &at
 		}
 	}
 	followed := t.affectedBy(row)
@@ -374,7 +374,7 @@ func (t *tracer) check(at Step, old, now *health.Check) {
 			return
 		}
 	}
-	c := InstanceChange{Step: at, Kind: ChangeCheckTurned, CheckID: row.ID, CheckName: row.Name, NodeCheck: row.ServiceID == "",
+	c := InstanceChange{Step: at, Kind: ChangeCheckStatus, CheckID: row.ID, CheckName: row.Name, NodeCheck: row.ServiceID == "",
 		Output: truncateText(row.Output)}
 	status := FieldChange{Field: "Status"}
 	if old == nil {
@@ -425,7 +425,7 @@ func (t *tracer) node(at Step, old, now *catalog.Node) {
 func (t *tracer) note(i int, c InstanceChange) {
 	r := &t.reasons[i]
 	if len(r.Changes) >= MaxWhyChanges {
-		r.Cut = true
+		r.Truncated = true
 		return
 	}
 	r.Changes = append(r.Changes, c)

@@ -58,7 +58,7 @@ func (p *past) check(node, id, service string, status health.Status, output stri
 // why executes a Why query for a service, and returns the result as text.
 func (p *past) why(service string) string {
 	p.t.Helper()
-	a, err := p.m.View().Answer(&Why{Service: service}, nil)
+	a, err := p.m.View().Query(&Why{Service: service}, nil)
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func (p *past) why(service string) string {
 func told(r *Reasons) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s since %d", r.Service, r.Begins)
-	if r.GoneCut {
+	if r.GoneTruncated {
 		b.WriteString(", more are gone")
 	}
 	b.WriteString("\n")
@@ -77,7 +77,7 @@ func told(r *Reasons) string {
 			fmt.Fprintf(&b, "%s %s/%s registered %s written %s\n", []string{"there", "gone"}[i], in.Service.Node, in.Service.ID,
 				stepped(in.Registered), stepped(in.Written))
 			for _, c := range in.Checks {
-				fmt.Fprintf(&b, "  %s is %s: turned %s written %s\n", c.Check.ID, c.Check.Status, stepped(c.Turned), stepped(c.Written))
+				fmt.Fprintf(&b, "  %s is %s: turned %s written %s\n", c.Check.ID, c.Check.Status, stepped(c.StatusChanged), stepped(c.Written))
 			}
 			for _, c := range in.Changes {
 				fmt.Fprintf(&b, "  - %d %s", c.Step.Index, c.Kind)
@@ -89,7 +89,7 @@ func told(r *Reasons) string {
 				}
 				b.WriteString("\n")
 			}
-			if in.Cut {
+			if in.Truncated {
 				b.WriteString("  - and more\n")
 			}
 		}
@@ -240,24 +240,24 @@ func TestWhyIsBounded(t *testing.T) {
 		id := fmt.Sprintf("old-%d", i)
 		p.service("n1", id, "web", 80).service("n1", id, "web", 81).do(&catalog.Deregister{Node: "n1", ServiceID: id})
 	}
-	a, err := p.m.View().Answer(&Why{Service: "web"}, nil)
+	a, err := p.m.View().Query(&Why{Service: "web"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := a.Value.(*Reasons)
-	if len(r.Instances) != 1 || len(r.Instances[0].Changes) != MaxWhyChanges || !r.Instances[0].Cut {
-		t.Errorf("an instance of %d changes is told with %d, cut: %v", MaxWhyChanges+2, len(r.Instances[0].Changes), r.Instances[0].Cut)
+	if len(r.Instances) != 1 || len(r.Instances[0].Changes) != MaxWhyChanges || !r.Instances[0].Truncated {
+		t.Errorf("an instance of %d changes is told with %d, cut: %v", MaxWhyChanges+2, len(r.Instances[0].Changes), r.Instances[0].Truncated)
 	}
 	// The registration must be reported even though the list of changes was truncated before it.
 	if got := stepped(r.Instances[0].Registered); got != "11" {
 		t.Errorf("registered at %s, want 11", got)
 	}
-	if len(r.Gone) != MaxWhyGone || !r.GoneCut || r.Gone[0].Service.ID != fmt.Sprintf("old-%d", MaxWhyGone+2) {
-		t.Errorf("%d instances are gone, cut: %v; the first is %s", len(r.Gone), r.GoneCut, r.Gone[0].Service.ID)
+	if len(r.Gone) != MaxWhyGone || !r.GoneTruncated || r.Gone[0].Service.ID != fmt.Sprintf("old-%d", MaxWhyGone+2) {
+		t.Errorf("%d instances are gone, cut: %v; the first is %s", len(r.Gone), r.GoneTruncated, r.Gone[0].Service.ID)
 	}
 	p = newPast(t).node("n1", "10.0.0.1").service("n1", "web-1", "web", 80)
 	p.check("n1", "up", "web-1", health.Passing, "a"+strings.Repeat("é", MaxWhyText))
-	a, _ = p.m.View().Answer(&Why{Service: "web"}, nil)
+	a, _ = p.m.View().Query(&Why{Service: "web"}, nil)
 	if got, want := a.Value.(*Reasons).Instances[0].Changes[0].Output, "a"+strings.Repeat("é", MaxWhyText/2-1)+"..."; got != want {
 		t.Errorf("an output of %d bytes is told as %q", 1+2*MaxWhyText, got)
 	}
@@ -283,7 +283,7 @@ there n1/web-1 registered ? written ?
 		t.Fatal(err)
 	}
 	p.service("n1", "web-1", "web", 81)
-	a, _ := old.Answer(&Why{Service: "web"}, nil)
+	a, _ := old.Query(&Why{Service: "web"}, nil)
 	if got := told(a.Value.(*Reasons)); got != want {
 		t.Errorf("an old view: got\n%swant\n%s", got, want)
 	}
@@ -298,7 +298,7 @@ there n1/web-1 registered ? written ?
 	if got := p.why("web"); got != want {
 		t.Errorf("after a snapshot: got\n%swant\n%s", got, want)
 	}
-	a, _ = view.Answer(&Why{Service: "web"}, nil)
+	a, _ = view.Query(&Why{Service: "web"}, nil)
 	if got := told(a.Value.(*Reasons)); got != want {
 		t.Errorf("the line of before: got\n%swant\n%s", got, want)
 	}
@@ -309,18 +309,18 @@ there n1/web-1 registered ? written ?
 func TestWhyIsWatched(t *testing.T) {
 	p := newPast(t).node("n1", "10.0.0.1").node("n2", "10.0.0.2")
 	w := &mvcc.Watch{}
-	a, _ := p.m.View().Answer(&Why{Service: "web"}, w)
+	a, _ := p.m.View().Query(&Why{Service: "web"}, w)
 	if !a.Missing || a.Index == 0 {
 		t.Errorf("an unknown service: %+v", a)
 	}
 	woken := func(change func()) bool {
 		t.Helper()
 		w.Reset()
-		before, _ := p.m.View().Answer(&Why{Service: "web"}, w)
+		before, _ := p.m.View().Query(&Why{Service: "web"}, w)
 		change()
 		ctx, cancel := canceled()
 		defer cancel()
-		after, _ := p.m.View().Answer(&Why{Service: "web"}, nil)
+		after, _ := p.m.View().Query(&Why{Service: "web"}, nil)
 		// The watch may have fired and the context is canceled, so Wait can return either result.
 		// Compare the indexes instead.
 		_ = w.Wait(ctx, nil)
@@ -340,7 +340,7 @@ func TestWhyIsWatched(t *testing.T) {
 			t.Errorf("%s: the index stays", c.name)
 		}
 	}
-	if a, _ := p.m.View().Answer(&Why{Service: "web"}, nil); a.Missing {
+	if a, _ := p.m.View().Query(&Why{Service: "web"}, nil); a.Missing {
 		t.Error("a service is missing whose instances are remembered")
 	}
 	if woken(func() { p.do(&kv.Set{Key: "a"}) }) {
@@ -361,7 +361,7 @@ func TestWhyAgreesWithTheHistory(t *testing.T) {
 		}
 		v := m.View()
 		for _, name := range []string{"web0", "web1", "web2"} {
-			a, err := v.Answer(&Why{Service: name}, nil)
+			a, err := v.Query(&Why{Service: name}, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -393,7 +393,7 @@ func TestWhyAgreesWithTheHistory(t *testing.T) {
 					}
 				}
 			}
-			again, _ := v.Answer(&Why{Service: name}, nil)
+			again, _ := v.Query(&Why{Service: name}, nil)
 			if !reflect.DeepEqual(again.Value, a.Value) {
 				t.Errorf("seed %d: two answers of one view differ", seed)
 			}
@@ -412,13 +412,13 @@ func wantStep(t *testing.T, s *Step, index, begins uint64) {
 // wantTurned checks c.Turned against the last view in which the check had another status.
 func wantTurned(t *testing.T, m *Machine, c CheckReason) {
 	t.Helper()
-	if c.Turned == nil {
+	if c.StatusChanged == nil {
 		if c.Check.CreateIndex > m.History().Oldest() {
 			t.Errorf("check %s was registered at %d, and it is not known when it turned", c.Check.ID, c.Check.CreateIndex)
 		}
 		return
 	}
-	before, err := m.History().At(c.Turned.Index - 1)
+	before, err := m.History().At(c.StatusChanged.Index - 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -432,15 +432,15 @@ func wantTurned(t *testing.T, m *Machine, c CheckReason) {
 		return ""
 	}
 	if statusIn(before) == c.Check.Status {
-		t.Errorf("check %s had its status before index %d", c.Check.ID, c.Turned.Index)
+		t.Errorf("check %s had its status before index %d", c.Check.ID, c.StatusChanged.Index)
 	}
-	records, err := m.History().Since(c.Turned.Index - 1)
+	records, err := m.History().Since(c.StatusChanged.Index - 1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, r := range records {
 		if got := statusIn(r.View); got != c.Check.Status {
-			t.Errorf("check %s turned at %d, but is %q at %d", c.Check.ID, c.Turned.Index, got, r.View.Index)
+			t.Errorf("check %s turned at %d, but is %q at %d", c.Check.ID, c.StatusChanged.Index, got, r.View.Index)
 		}
 	}
 }
@@ -488,7 +488,7 @@ func TestWhyRevealsNothingOfOtherServices(t *testing.T) {
 	for i, cmd := range []any{register("web"), register("hidden"), register("web"), replace("hidden"), register("hidden"), replace("web")} {
 		mustSubmit(t, m, cmd)
 		r, _ := m.View().why(&Why{Service: "web"}, nil)
-		if b, err := EncodeAnswer(r); err != nil || bytes.Contains(b, []byte("hidden")) || len(r.Instances)+len(r.Gone) != 1 {
+		if b, err := EncodeQueryResult(r); err != nil || bytes.Contains(b, []byte("hidden")) || len(r.Instances)+len(r.Gone) != 1 {
 			t.Errorf("after command %d: %q, %v", i, b, err)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 //	response  [kind 1][format 1][msgpack body]
 //	result    [format 1][msgpack body]
 //
-// A decoded response equals the value that [View.Answer] returned, including its type and the
+// A decoded response equals the value that [View.Query] returned, including its type and the
 // difference between nil and empty. A client therefore gets the same result from a server as from a
 // client agent.
 
@@ -121,8 +121,8 @@ func DecodeQuery(b []byte) (any, error) {
 	return q, nil
 }
 
-// EncodeAnswer encodes an [Answer.Value]. Use [WriteAnswer] for a value that can be large.
-func EncodeAnswer(value any) ([]byte, error) {
+// EncodeQueryResult encodes an [QueryResult.Value]. Use [WriteQueryResult] for a value that can be large.
+func EncodeQueryResult(value any) ([]byte, error) {
 	spec := schema.responses.of(value)
 	if spec == nil {
 		return nil, fmt.Errorf("cannot encode a response of type %T", value)
@@ -130,8 +130,8 @@ func EncodeAnswer(value any) ([]byte, error) {
 	return spec.encode(value)
 }
 
-// DecodeAnswer decodes the response to q.
-func DecodeAnswer(q any, b []byte) (any, error) {
+// DecodeQueryResult decodes the response to q.
+func DecodeQueryResult(q any, b []byte) (any, error) {
 	spec := schema.queries.of(q)
 	if spec == nil {
 		return nil, fmt.Errorf("unknown query type %T", q)
@@ -141,7 +141,7 @@ func DecodeAnswer(q any, b []byte) (any, error) {
 
 // EncodeResult encodes the result of a command.
 func EncodeResult(r Result) ([]byte, error) {
-	if r.Txn != nil && AnswerSize(r.Txn) > maxKeptBuffer { // a transaction can return a whole tree
+	if r.Txn != nil && QueryResultSize(r.Txn) > maxKeptBuffer { // a transaction can return a whole tree
 		return encodeLarge([]byte{formatPlain}, &r)
 	}
 	return encodeBody([]byte{formatPlain}, &r)

@@ -101,11 +101,11 @@ func TestQueryRoundTrip(t *testing.T) {
 
 func mustAnswer(t *testing.T, q, value any) {
 	t.Helper()
-	b, err := EncodeAnswer(value)
+	b, err := EncodeQueryResult(value)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := DecodeAnswer(q, b)
+	got, err := DecodeQueryResult(q, b)
 	if err != nil {
 		t.Fatalf("%T: %v", q, err)
 	}
@@ -131,7 +131,7 @@ func printed(v any) string {
 func TestAnswerRoundTrip(t *testing.T) {
 	for _, kind := range queryKinds() {
 		q := newQuery(kind)
-		a, err := newView().Answer(q, nil)
+		a, err := newView().Query(q, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -179,7 +179,7 @@ func TestAnswersOfAViewRoundTrip(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a, err := v.Answer(asked, nil)
+		a, err := v.Query(asked, nil)
 		if err != nil {
 			t.Fatalf("%T: %v", q, err)
 		}
@@ -302,11 +302,11 @@ func TestNumbersOfEntriesAtTheirEdges(t *testing.T) {
 
 func TestDecodedEntriesShareWhatIsEqual(t *testing.T) {
 	entries := pool(t, 20)
-	b, err := EncodeAnswer(entries)
+	b, err := EncodeQueryResult(entries)
 	if err != nil {
 		t.Fatal(err)
 	}
-	v, err := DecodeAnswer(&health.ServiceQuery{}, b)
+	v, err := DecodeQueryResult(&health.ServiceQuery{}, b)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -372,7 +372,7 @@ func TestBytesThatAreNoQueryAndNoAnswer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, err := EncodeAnswer([]string{"a", "b"})
+	answer, err := EncodeQueryResult([]string{"a", "b"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -380,16 +380,16 @@ func TestBytesThatAreNoQueryAndNoAnswer(t *testing.T) {
 	_, kind := DecodeQuery([]byte{99, 1})
 	_, form := DecodeQuery([]byte{get[0], 2})
 	_, cut := DecodeQuery(get[:len(get)-2])
-	_, noAnswer := DecodeAnswer(&kv.Keys{}, answer[:1])
-	_, otherAnswer := DecodeAnswer(&kv.Get{}, answer)
-	_, otherForm := DecodeAnswer(&kv.Keys{}, append([]byte{answer[0], 2}, answer[2:]...))
-	_, cutAnswer := DecodeAnswer(&kv.Keys{}, answer[:len(answer)-1])
-	_, noQuery := DecodeAnswer(struct{}{}, answer)
+	_, noAnswer := DecodeQueryResult(&kv.Keys{}, answer[:1])
+	_, otherAnswer := DecodeQueryResult(&kv.Get{}, answer)
+	_, otherForm := DecodeQueryResult(&kv.Keys{}, append([]byte{answer[0], 2}, answer[2:]...))
+	_, cutAnswer := DecodeQueryResult(&kv.Keys{}, answer[:len(answer)-1])
+	_, noQuery := DecodeQueryResult(struct{}{}, answer)
 	_, emptyResult := DecodeResult(nil)
 	_, formResult := DecodeResult([]byte{2})
 	_, cutResult := DecodeResult([]byte{1, 0x83})
 	_, wrongQuery := EncodeQuery(&kv.Set{})
-	_, wrongAnswer := EncodeAnswer(3)
+	_, wrongAnswer := EncodeQueryResult(3)
 	for _, c := range []struct {
 		err  error
 		want string
@@ -458,7 +458,7 @@ func FuzzDecodeQuery(f *testing.F) {
 		if err != nil {
 			return
 		}
-		a, err := m.View().Answer(q, nil)
+		a, err := m.View().Query(q, nil)
 		if err != nil {
 			if code := mvcc.CodeOf(err); code != mvcc.Internal && code != mvcc.Compacted && code != mvcc.Invalid {
 				t.Error(err)
@@ -471,12 +471,12 @@ func FuzzDecodeQuery(f *testing.F) {
 
 func FuzzDecodeAnswer(f *testing.F) {
 	for _, kind := range queryKinds() {
-		a, err := newView().Answer(newQuery(kind), nil)
+		a, err := newView().Query(newQuery(kind), nil)
 		if err != nil {
 			f.Fatal(err)
 		}
 		for _, value := range variants(f, reflect.TypeOf(a.Value)) {
-			b, err := EncodeAnswer(value)
+			b, err := EncodeQueryResult(value)
 			if err != nil {
 				f.Fatal(err)
 			}
@@ -488,7 +488,7 @@ func FuzzDecodeAnswer(f *testing.F) {
 		if q == nil {
 			return
 		}
-		value, err := DecodeAnswer(q, b)
+		value, err := DecodeQueryResult(q, b)
 		if err != nil {
 			return
 		}

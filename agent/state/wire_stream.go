@@ -18,9 +18,9 @@ import (
 // This file encodes and decodes responses as streams, so that a large response need not be in
 // memory twice: once as rows, and once as bytes.
 
-// WriteAnswer writes the encoding of an [Answer.Value] to w. It needs the same small amount of memory
+// WriteQueryResult writes the encoding of an [QueryResult.Value] to w. It needs the same small amount of memory
 // for a value of any size, and writes the same bytes each time that it is called with the same value.
-func WriteAnswer(w io.Writer, value any) error {
+func WriteQueryResult(w io.Writer, value any) error {
 	spec := schema.responses.of(value)
 	if spec == nil {
 		return fmt.Errorf("cannot encode a response of type %T", value)
@@ -28,8 +28,8 @@ func WriteAnswer(w io.Writer, value any) error {
 	return writeBody(w, []byte{spec.kind, formatPlain}, value)
 }
 
-// ReadAnswer is like [DecodeAnswer], but reads a response of size bytes from r.
-func ReadAnswer(q any, r io.Reader, size int) (any, error) {
+// ReadQueryResult is like [DecodeQueryResult], but reads a response of size bytes from r.
+func ReadQueryResult(q any, r io.Reader, size int) (any, error) {
 	spec := schema.queries.of(q)
 	if spec == nil {
 		return nil, fmt.Errorf("unknown query type %T", q)

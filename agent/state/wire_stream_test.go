@@ -27,22 +27,22 @@ func TestStreamedAnswersRoundTrip(t *testing.T) {
 	eachResponseType(func(q any, response reflect.Type) {
 		values := variants(t, response)
 		if _, ok := q.(*kv.List); ok { // the library encodes some of these rows, and package canonical the others
-			values = append(values, []*kv.Entry{{Key: "a"}, {Value: make([]byte, 3*streamBufferBytes)}, nil, {Fence: 1}, {Key: "z"}})
+			values = append(values, []*kv.Entry{{Key: "a"}, {Value: make([]byte, 3*streamBufferBytes)}, nil, {FencingToken: 1}, {Key: "z"}})
 		}
 		for _, value := range values {
 			var streamed bytes.Buffer
-			if err := WriteAnswer(&streamed, value); err != nil {
+			if err := WriteQueryResult(&streamed, value); err != nil {
 				t.Fatal(err)
 			}
 			// Agents compute the checksum of a subscribed result from its encoding.
-			if whole, _ := EncodeAnswer(value); Subscribable(q) && !bytes.Equal(whole, streamed.Bytes()) {
+			if whole, _ := EncodeQueryResult(value); Subscribable(q) && !bytes.Equal(whole, streamed.Bytes()) {
 				t.Errorf("%T: the streamed encoding differs", q)
 			}
-			if got, err := DecodeAnswer(q, streamed.Bytes()); err != nil || !reflect.DeepEqual(got, value) {
+			if got, err := DecodeQueryResult(q, streamed.Bytes()); err != nil || !reflect.DeepEqual(got, value) {
 				t.Errorf("%T: decoded %s (%v), want %s", q, printed(got), err, printed(value))
 			}
 			size := streamed.Len()
-			if got, err := ReadAnswer(q, iotest.HalfReader(&streamed), size); err != nil || !reflect.DeepEqual(got, value) {
+			if got, err := ReadQueryResult(q, iotest.HalfReader(&streamed), size); err != nil || !reflect.DeepEqual(got, value) {
 				t.Errorf("%T: read %s (%v), want %s", q, printed(got), err, printed(value))
 			}
 		}
@@ -50,7 +50,7 @@ func TestStreamedAnswersRoundTrip(t *testing.T) {
 }
 
 func TestDamagedStreamsAreRefused(t *testing.T) {
-	keys, _ := EncodeAnswer([]string{"a", "b"})
+	keys, _ := EncodeQueryResult([]string{"a", "b"})
 	for _, c := range []struct {
 		q    any
 		body []byte
@@ -62,7 +62,7 @@ func TestDamagedStreamsAreRefused(t *testing.T) {
 		{&health.ServiceQuery{}, keys, "unexpected response kind 18"},
 		{struct{}{}, keys, "unknown query type"},
 	} {
-		if _, err := ReadAnswer(c.q, bytes.NewReader(c.body), len(c.body)); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := ReadQueryResult(c.q, bytes.NewReader(c.body), len(c.body)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%T: got %v, want an error with %q", c.q, err, c.want)
 		}
 	}
@@ -75,7 +75,7 @@ func (w failingWriter) Write([]byte) (int, error) { return 0, w.err }
 func TestWriteAnswerReturnsTheWritersError(t *testing.T) {
 	gone := errors.New("the caller is gone")
 	for _, value := range []any{[]string{"a"}, make([]string, 1e5), make([]*kv.Entry, 1e5), make([]health.Entry, 1e5)} {
-		if err := WriteAnswer(failingWriter{gone}, value); err != gone {
+		if err := WriteQueryResult(failingWriter{gone}, value); err != gone {
 			t.Errorf("%T: got %v", value, err)
 		}
 	}
@@ -128,7 +128,7 @@ func (w *heapWatcher) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A server sends the result of every query through WriteAnswer. This test fails if that function
+// A server sends the result of every query through WriteQueryResult. This test fails if that function
 // builds the encoding of a new or changed result type in memory, because a few callers with a large
 // result could then kill a server.
 func TestEveryResultIsStreamed(t *testing.T) {
@@ -136,7 +136,7 @@ func TestEveryResultIsStreamed(t *testing.T) {
 	const wanted = 2 << 20
 	sizeOf := func(value any) int {
 		var size byteCounter
-		if err := WriteAnswer(&size, value); err != nil {
+		if err := WriteQueryResult(&size, value); err != nil {
 			t.Fatal(err)
 		}
 		return int(size.n)
@@ -157,7 +157,7 @@ func TestEveryResultIsStreamed(t *testing.T) {
 		grow(v, wanted/perRow)
 		tested++
 		w, before := heapWatcher{every: wanted * 3 / 4}, liveHeap()
-		if err := WriteAnswer(&w, v.Interface()); err != nil {
+		if err := WriteQueryResult(&w, v.Interface()); err != nil {
 			t.Fatal(err)
 		}
 		if w.peak == 0 || w.peak > before+wanted/8 {
@@ -190,7 +190,7 @@ func TestLargeResultOfATransactionIsAllocatedOnce(t *testing.T) {
 
 func FuzzReadAnswer(f *testing.F) {
 	eachResponseType(func(q any, response reflect.Type) {
-		b, _ := EncodeAnswer(variants(f, response)[1])
+		b, _ := EncodeQueryResult(variants(f, response)[1])
 		f.Add(schema.queries.of(q).kind, b)
 	})
 	f.Fuzz(func(t *testing.T, kind byte, b []byte) {
@@ -198,7 +198,7 @@ func FuzzReadAnswer(f *testing.F) {
 		if q == nil {
 			return
 		}
-		if value, err := ReadAnswer(q, bytes.NewReader(b), len(b)); err == nil && WriteAnswer(io.Discard, value) != nil {
+		if value, err := ReadQueryResult(q, bytes.NewReader(b), len(b)); err == nil && WriteQueryResult(io.Discard, value) != nil {
 			t.Errorf("%T: cannot encode what was decoded", q)
 		}
 	})

@@ -203,12 +203,12 @@ func (f *Follower) read(response *http.Response) (Change, error) {
 	return Change{index, line.Bytes()}, nil
 }
 
-// Follow calls tell with the current data, and then after each change, until ctx is canceled or
+// Watch calls tell with the current data, and then after each change, until ctx is canceled or
 // tell returns an error. It does not call tell for an empty list of events.
 //
-// A failed query is retried with backoff. Follow passes the error to failed, unless it repeats the
+// A failed query is retried with backoff. Watch passes the error to failed, unless it repeats the
 // previous error. It calls failed with nil when a query succeeds again.
-func (f *Follower) Follow(ctx context.Context, tell func(Change) error, failed func(error)) error {
+func (f *Follower) Watch(ctx context.Context, tell func(Change) error, failed func(error)) error {
 	failures, last := 0, ""
 	for {
 		change, news, err := f.poll(ctx)

@@ -110,7 +110,7 @@ func follow(t *testing.T, q Query, get Get) (told func() string) {
 	}
 	f := &Follower{Query: q, Get: get}
 	go func() {
-		_ = f.Follow(t.Context(), func(c Change) error { add(fmt.Sprintf("%d:%s", c.Index, c.Data)); return nil },
+		_ = f.Watch(t.Context(), func(c Change) error { add(fmt.Sprintf("%d:%s", c.Index, c.Data)); return nil },
 			func(err error) { add(fmt.Sprintf("failed: %v", err)) })
 	}()
 	return func() string {

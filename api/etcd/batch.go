@@ -28,7 +28,7 @@ type writeOutcome struct {
 // applies. Each write keeps its own revision and its own result. The entry records the client of
 // its first write as its origin.
 func (s *server) write(ctx context.Context, op etcd.Op, size int) (*etcd.Result, error) {
-	if op.Batchable() && op.Check() == nil {
+	if op.Batchable() && op.Validate() == nil {
 		token, err := s.token(ctx)
 		if err != nil {
 			return nil, err

@@ -71,7 +71,7 @@ type Store interface {
 	// Resolve validates a token and returns its permissions, or nil if ACLs are disabled. It
 	// returns a different pointer once the permissions have changed, so callers can compare
 	// pointers to detect a change.
-	Resolve(token string) (*acl.Asker, error)
+	Resolve(token string) (*acl.Authorizer, error)
 	// Snapshot writes a snapshot file of the whole state.
 	Snapshot(ctx context.Context, token string, w io.Writer) error
 	// Detach returns the context for a write whose result is needed even after the client's call has

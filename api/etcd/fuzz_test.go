@@ -22,7 +22,7 @@ func FuzzTxn(f *testing.F) {
 			return
 		}
 		op, err := (&txnParser{remaining: 1000}).txn(request, 128)
-		if err != nil || op.Check() != nil {
+		if err != nil || op.Validate() != nil {
 			return
 		}
 		table := etcd.NewTable()

@@ -55,7 +55,7 @@ type monitors struct {
 // monitor polls the permissions of one token and the presence of a leader. All waiting calls with
 // that token share the monitor, so they need no timers of their own.
 type monitor struct {
-	permissions *acl.Asker
+	permissions *acl.Authorizer
 	// stopped is closed when the monitor stops, in particular when the token's permissions have
 	// changed or the cluster has had no leader for leaderlessTimeout.
 	stopped    chan struct{}

@@ -41,7 +41,7 @@ type watchStream struct {
 	shared  *cursor
 	lagging []*watch
 
-	permissions *acl.Asker // the permissions that the watches were last checked against
+	permissions *acl.Authorizer // the permissions that the watches were last checked against
 	subscriber  subscriber
 
 	// current is the response header for the table that was read last. notices holds the responses

@@ -62,10 +62,10 @@ func (r *rig) Authorize(string, any) error {
 	return nil
 }
 
-func (r *rig) Resolve(string) (*acl.Asker, error) { return nil, nil }
-func (r *rig) ID() uint64                         { return 1 }
-func (r *rig) Term() uint64                       { return 1 }
-func (r *rig) Leader() (string, bool)             { return "", !r.leaderless.Load() }
+func (r *rig) Resolve(string) (*acl.Authorizer, error) { return nil, nil }
+func (r *rig) ID() uint64                              { return 1 }
+func (r *rig) Term() uint64                            { return 1 }
+func (r *rig) Leader() (string, bool)                  { return "", !r.leaderless.Load() }
 
 func (r *rig) Table(context.Context, mvcc.Mode, *mvcc.Watch) (*etcd.Table, error) {
 	return r.table.Load(), nil

@@ -31,7 +31,7 @@ type Config struct {
 	// Settings returns the current settings.
 	Settings func() Settings
 	// Resolve returns the permissions of a token. It is nil if ACLs are disabled.
-	Resolve func(ctx context.Context, token string) (*acl.Asker, error)
+	Resolve func(ctx context.Context, token string) (*acl.Authorizer, error)
 	// Consumers records the clients of each service. It may be nil.
 	Consumers consumer.Recorder
 	// Count increments a counter.

@@ -201,7 +201,7 @@ func (all *feeds) read(ctx context.Context, o mvcc.ReadOptions, published mvcc.G
 	//     lost them.
 	//   - A result from the agent's cache, if it is the feed's first or belongs to another
 	//     generation. Within one generation, a cached result with a lower index is simply outdated.
-	if meta.Held > 0 || (meta.Cached && (o.Index == 0 || meta.Generation != published)) {
+	if meta.HeldInstances > 0 || (meta.Cached && (o.Index == 0 || meta.Generation != published)) {
 		return entries, meta, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)

@@ -51,7 +51,7 @@ func TestFeedPublishesOnlyChanges(t *testing.T) {
 			{"an older result of a lagging server", []result{empty, outage}, false},
 			{"a replaced cluster", []result{empty, empty}, true},
 			{"an older cached result", []result{{entries: one, meta: mvcc.Meta{Index: 1, Cached: true}}, outage}, false},
-			{"held instances", []result{{entries: one, meta: mvcc.Meta{Index: 1, Held: 1}}}, true},
+			{"held instances", []result{{entries: one, meta: mvcc.Meta{Index: 1, HeldInstances: 1}}}, true},
 			{"their release", []result{empty}, true},
 			{"a cached result of another generation", []result{{entries: one, meta: mvcc.Meta{Index: 1, Cached: true, Generation: mvcc.Generation{Known: true}}}}, true},
 			{"a denial", []result{{err: &mvcc.Error{Code: mvcc.Denied}}}, true},

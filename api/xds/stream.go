@@ -246,7 +246,7 @@ func (s *stream) deny(reason error, resources ...string) error {
 	return status.Error(codes.Unauthenticated, reason.Error())
 }
 
-func (s *stream) resolve(ctx context.Context) (*acl.Asker, error) {
+func (s *stream) resolve(ctx context.Context) (*acl.Authorizer, error) {
 	return s.config.Resolve(ctx, cmp.Or(s.token, s.config.Settings().DefaultToken))
 }
 

@@ -112,7 +112,7 @@ func (s *stream) keepOnly(names []string) {
 
 // attach gives a feed to each subscription that lacks one, if the token may read its service.
 func (s *stream) attach(ctx context.Context) (err error) {
-	var token *acl.Asker // nil without ACLs, and during an outage
+	var token *acl.Authorizer // nil without ACLs, and during an outage
 	if s.config.Resolve != nil {
 		if token, err = s.resolve(ctx); mvcc.CodeOf(err) == mvcc.Denied {
 			s.recordDenial(slices.Collect(maps.Keys(s.subscriptions)))

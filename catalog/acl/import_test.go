@@ -40,14 +40,14 @@ func TestImport(t *testing.T) {
 	s.load(all)
 	s.load(all)
 	s.Rows(func(row any) bool {
-		if m, ok := row.(*acl.Mark); ok && m.Index != 1 {
+		if m, ok := row.(*acl.LastModified); ok && m.Index != 1 {
 			t.Errorf("equal %s were written again", m.Name)
 		}
 		return true
 	})
 
 	s.load(&acl.Import{Policies: []acl.Policy{{ID: spreadID(2), Name: "a"}}, Roles: []acl.Role{{ID: spreadID(2), Name: "r"}}})
-	if a, err := s.Asker(token.Secret, 0, acl.Scope{Open: true}); err != nil || a.Check(acl.Key, "k", acl.Read) == nil {
+	if a, err := s.Authorizer(token.Secret, 0, acl.Scope{Open: true}); err != nil || a.Check(acl.Key, "k", acl.Read) == nil {
 		t.Errorf("a policy that lost its name no longer denies access: %v", err)
 	}
 	token.Accessor = spreadID(2)
@@ -76,7 +76,7 @@ func TestImportCheck(t *testing.T) {
 		"missing or hidden": {Tokens: []acl.Token{{Accessor: spreadID(1), Secret: acl.HiddenSecret}}},
 		"anonymous token":   {Tokens: []acl.Token{{Accessor: spreadID(1), Secret: acl.AnonymousSecret}}},
 	} {
-		if err := c.Check(); err == nil || !strings.Contains(err.Error(), want) {
+		if err := c.Validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}

@@ -116,7 +116,7 @@ func TestLogin(t *testing.T) {
 			s.must(t, before, policy(1, "reader", ""), role(2, "ops", acl.Grants{}))
 			for i, rule := range c.rules {
 				rule.Rule.ID = uuid(10 + i)
-				if err := rule.Check(); err != nil {
+				if err := rule.Validate(); err != nil {
 					t.Fatal(err)
 				}
 				s.must(t, rule)
@@ -181,7 +181,7 @@ func TestRefusedMethodsAndRules(t *testing.T) {
 		return c
 	}
 	for _, c := range []struct {
-		cmd  interface{ Check() error }
+		cmd  interface{ Validate() error }
 		want string
 	}{
 		{method(func(m *acl.AuthMethod) { m.Name = "a b" }), "invalid Name"},
@@ -200,7 +200,7 @@ func TestRefusedMethodsAndRules(t *testing.T) {
 		{binding(1, "role", "x", "claims.a == b"), `Selector "claims.a" is not valid`},
 		{&acl.Login{Accessor: uuid(1), Secret: "s", Meta: map[string]string{"a": strings.Repeat("x", 5000)}}, "Meta has 5001 bytes"},
 	} {
-		if err := c.cmd.Check(); mvcc.CodeOf(err) != mvcc.Invalid || !strings.Contains(err.Error(), c.want) {
+		if err := c.cmd.Validate(); mvcc.CodeOf(err) != mvcc.Invalid || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("got %v, want %q", err, c.want)
 		}
 	}
@@ -227,7 +227,7 @@ func FuzzBinding(f *testing.F) {
 	f.Add("${value.project}${value.branch}", "${value.branch}", `value.project matches "${"`)
 	f.Fuzz(func(t *testing.T, name, project, selector string) {
 		rule := binding(10, "service", name, selector)
-		if rule.Check() != nil {
+		if rule.Validate() != nil {
 			t.Skip()
 		}
 		s := newStore()
@@ -239,7 +239,7 @@ func FuzzBinding(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if err := create.Check(); err != nil {
+		if err := create.Validate(); err != nil {
 			t.Errorf("the token is not valid: %v", err)
 		}
 		for _, i := range create.Token.Grants.ServiceIdentities {
@@ -264,7 +264,7 @@ func TestAuthMethodForms(t *testing.T) {
 		{"kubernetes", `{"Host": "127.0.0.1:6443", "ServiceAccountJWT": "x"}`, 6, 0},
 	} {
 		m := acl.AuthMethod{Name: "m", Type: c.kind, Config: c.config}
-		if err := (&acl.SetAuthMethod{Method: m}).Check(); err != nil || m.MinProtocol() != c.protocol || len(m.Warnings()) != c.warnings {
+		if err := (&acl.SetAuthMethod{Method: m}).Validate(); err != nil || m.MinProtocol() != c.protocol || len(m.Warnings()) != c.warnings {
 			t.Errorf("%s: error %v, protocol %d, warnings %q", c.config, err, m.MinProtocol(), m.Warnings())
 		}
 	}

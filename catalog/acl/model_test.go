@@ -35,7 +35,7 @@ func TestNamesOfResourcesAndAccess(t *testing.T) {
 // names suggest.
 func TestBuiltinPolicies(t *testing.T) {
 	for _, p := range acl.BuiltinPolicies() {
-		if err := p.Check(); err != nil {
+		if err := p.Validate(); err != nil {
 			t.Errorf("%s: %v", p.Name, err)
 		}
 		permissions := granted(t, false, p.Rules)
@@ -79,28 +79,28 @@ func TestCheckOfRows(t *testing.T) {
 	token := func(change func(*acl.Token)) error {
 		row := acl.Token{Accessor: id, Secret: "s"}
 		change(&row)
-		return row.Check()
+		return row.Validate()
 	}
-	grants := func(g acl.Grants) error { return (&acl.Role{Name: "r", Grants: g}).Check() }
+	grants := func(g acl.Grants) error { return (&acl.Role{Name: "r", Grants: g}).Validate() }
 	for _, c := range []struct {
 		name string
 		err  error
 		want string // text that the error must contain, or empty for no error
 	}{
-		{"a policy", (&acl.Policy{Name: "a/b-c_1", Rules: `acl = "read"`}).Check(), ""},
-		{"a policy without a name", (&acl.Policy{}).Check(), "Invalid Policy: no Name is set"},
-		{"a policy with a space", (&acl.Policy{Name: "a b"}).Check(), "Invalid Policy: invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed"},
-		{"a policy with two slashes", (&acl.Policy{Name: "a/b/c"}).Check(), "a single '/'"},
-		{"a policy with a long name", (&acl.Policy{Name: strings.Repeat("n", 129)}).Check(), "It has 129 characters, which exceeds the limit of 128"},
-		{"a policy with bad rules", (&acl.Policy{Name: "a", Rules: "key {"}).Check(), "Failed to parse ACL rules"},
-		{"a new policy", (&acl.SetPolicy{Policy: acl.Policy{ID: id, Name: "a"}}).Check(), ""},
-		{"a new policy without an ID", (&acl.SetPolicy{Policy: acl.Policy{Name: "a"}}).Check(), `Invalid Policy: ID "" is not a UUID`},
-		{"a new role", (&acl.SetRole{Role: acl.Role{ID: id, Name: "a"}}).Check(), ""},
-		{"a new role with a bad ID", (&acl.SetRole{Role: acl.Role{ID: strings.ToUpper("a" + id[1:]), Name: "a"}}).Check(), "is not a UUID in lower case"},
-		{"a role", (&acl.Role{Name: "ops-1_a"}).Check(), ""},
-		{"a role without a name", (&acl.Role{}).Check(), "Invalid Role: no Name is set"},
-		{"a role with a slash", (&acl.Role{Name: "a/b"}).Check(), "Invalid Role: invalid Name"},
-		{"a role with a long name", (&acl.Role{Name: strings.Repeat("n", 257)}).Check(), "exceeds the limit of 256"},
+		{"a policy", (&acl.Policy{Name: "a/b-c_1", Rules: `acl = "read"`}).Validate(), ""},
+		{"a policy without a name", (&acl.Policy{}).Validate(), "Invalid Policy: no Name is set"},
+		{"a policy with a space", (&acl.Policy{Name: "a b"}).Validate(), "Invalid Policy: invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed"},
+		{"a policy with two slashes", (&acl.Policy{Name: "a/b/c"}).Validate(), "a single '/'"},
+		{"a policy with a long name", (&acl.Policy{Name: strings.Repeat("n", 129)}).Validate(), "It has 129 characters, which exceeds the limit of 128"},
+		{"a policy with bad rules", (&acl.Policy{Name: "a", Rules: "key {"}).Validate(), "Failed to parse ACL rules"},
+		{"a new policy", (&acl.SetPolicy{Policy: acl.Policy{ID: id, Name: "a"}}).Validate(), ""},
+		{"a new policy without an ID", (&acl.SetPolicy{Policy: acl.Policy{Name: "a"}}).Validate(), `Invalid Policy: ID "" is not a UUID`},
+		{"a new role", (&acl.SetRole{Role: acl.Role{ID: id, Name: "a"}}).Validate(), ""},
+		{"a new role with a bad ID", (&acl.SetRole{Role: acl.Role{ID: strings.ToUpper("a" + id[1:]), Name: "a"}}).Validate(), "is not a UUID in lower case"},
+		{"a role", (&acl.Role{Name: "ops-1_a"}).Validate(), ""},
+		{"a role without a name", (&acl.Role{}).Validate(), "Invalid Role: no Name is set"},
+		{"a role with a slash", (&acl.Role{Name: "a/b"}).Validate(), "Invalid Role: invalid Name"},
+		{"a role with a long name", (&acl.Role{Name: strings.Repeat("n", 257)}).Validate(), "exceeds the limit of 256"},
 		{"identities", grants(acl.Grants{ServiceIdentities: []acl.ServiceIdentity{{Service: "web-1_a"}}, NodeIdentities: []acl.NodeIdentity{{Node: "n", Datacenter: "dc1"}},
 			TemplatedPolicies: []acl.TemplatedPolicy{{Template: "builtin/dns"}, {Template: "builtin/service", Name: "web"}}}), ""},
 		{"a service identity without a name", grants(acl.Grants{ServiceIdentities: []acl.ServiceIdentity{{}}}), "Invalid Role: a service identity has no name"},
@@ -112,7 +112,7 @@ func TestCheckOfRows(t *testing.T) {
 		{"a template with a name too many", grants(acl.Grants{TemplatedPolicies: []acl.TemplatedPolicy{{Template: "builtin/dns", Name: "x"}}}), `takes no name, found "x"`},
 		{"a token", token(func(*acl.Token) {}), ""},
 		{"a token with a bad accessor", token(func(r *acl.Token) { r.Accessor = "me" }), "Invalid Token: AccessorID - not a valid UUID"},
-		{"a new token without a secret", (&acl.SetToken{Token: acl.Token{Accessor: id}, Create: true}).Check(), "Invalid Token: no SecretID is set"},
+		{"a new token without a secret", (&acl.SetToken{Token: acl.Token{Accessor: id}, Create: true}).Validate(), "Invalid Token: no SecretID is set"},
 		{"a token that expires soon", token(func(r *acl.Token) { r.ExpiresAt = int64(30 * time.Second) }), "ExpirationTime cannot be less than 1m0s in the future (was 30s)"},
 		{"a token that expires later", token(func(r *acl.Token) { r.ExpiresAt = int64(time.Minute) }), ""},
 	} {

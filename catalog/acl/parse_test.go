@@ -164,7 +164,7 @@ func TestStoredPoliciesLoad(t *testing.T) {
 		x := acl.NewTable().Txn(nil, 1)
 		x.Load(nil, &acl.Policy{ID: uuid(1), Name: "p", Rules: text})
 		x.Load(nil, &acl.Token{Accessor: uuid(2), Secret: "s", Grants: acl.Grants{Policies: []acl.Link{{ID: uuid(1)}}}})
-		caller, err := x.Commit().Asker("s", 0, acl.Scope{})
+		caller, err := x.Commit().Authorizer("s", 0, acl.Scope{})
 		if err != nil {
 			t.Errorf("%q: %v", text, err)
 		} else if got := caller.Granted().Grants[0].Rules; got != want || len(acl.Warnings(text)) == 0 {

@@ -109,8 +109,8 @@ func TestDecideBelow(t *testing.T) {
 
 func TestCheck(t *testing.T) {
 	const accessor = "11111111-2222-4333-8444-555555555571"
-	token := &acl.Asker{Accessor: accessor, Permissions: granted(t, false, `key_prefix "a" { policy = "read" }`)}
-	nobody := &acl.Asker{Accessor: acl.AnonymousAccessor, Permissions: granted(t, false)}
+	token := &acl.Authorizer{Accessor: accessor, Permissions: granted(t, false, `key_prefix "a" { policy = "read" }`)}
+	nobody := &acl.Authorizer{Accessor: acl.AnonymousAccessor, Permissions: granted(t, false)}
 	const implicit = ". The anonymous token is used implicitly when a request does not specify a token."
 	for _, c := range []struct {
 		err  error

@@ -155,11 +155,11 @@ func TestLinks(t *testing.T) {
 			s.must(t, c.cmd)
 		}
 		shown, _ := s.Token(&acl.TokenQuery{Secret: "s"}, nil)
-		asker, err := s.Asker("s", 0, acl.Scope{})
+		authorizer, err := s.Authorizer("s", 0, acl.Scope{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		d, by := asker.Decide(acl.Key, "a", acl.Write), ""
+		d, by := authorizer.Decide(acl.Key, "a", acl.Write), ""
 		if d.Grant != nil {
 			by = d.Grant.Policy + " of role " + d.Grant.Role
 		}
@@ -177,13 +177,13 @@ func names(links []acl.Link) string {
 	return strings.Join(out, " ")
 }
 
-func TestAsker(t *testing.T) {
+func TestAuthorizer(t *testing.T) {
 	const hour = int64(time.Hour)
 	s := newStore()
-	if _, err := s.Asker("x", 0, acl.Scope{}); mvcc.CodeOf(err) != mvcc.Denied || !strings.HasPrefix(fmt.Sprint(err), "ACL system must be bootstrapped") {
+	if _, err := s.Authorizer("x", 0, acl.Scope{}); mvcc.CodeOf(err) != mvcc.Denied || !strings.HasPrefix(fmt.Sprint(err), "ACL system must be bootstrapped") {
 		t.Errorf("before the bootstrap: %v", err)
 	}
-	if a, err := s.Asker("", 0, acl.Scope{Open: true}); err != nil || a.Accessor != acl.AnonymousAccessor || !a.Decide(acl.Key, "a", acl.Write).Allowed {
+	if a, err := s.Authorizer("", 0, acl.Scope{Open: true}); err != nil || a.Accessor != acl.AnonymousAccessor || !a.Decide(acl.Key, "a", acl.Write).Allowed {
 		t.Errorf("without any row: %+v, %v", a, err)
 	}
 	management := acl.ManagementToken(uuid(1), "root", "", 0)
@@ -215,7 +215,7 @@ func TestAsker(t *testing.T) {
 		{"an expired token", "short", hour, "dc1", acl.Service, "web", "ACL not found"},
 	} {
 		got := ""
-		if a, err := s.Asker(c.secret, c.now, acl.Scope{Datacenter: c.datacenter}); err != nil {
+		if a, err := s.Authorizer(c.secret, c.now, acl.Scope{Datacenter: c.datacenter}); err != nil {
 			got = err.Error()
 		} else if d := a.Decide(c.resource, c.asked, acl.Write); d.Rule != nil {
 			got = fmt.Sprintf("%v by %s: %s", d.Allowed, d.Grant.Policy, d.Rule)
@@ -233,7 +233,7 @@ func TestAsker(t *testing.T) {
 func TestUnreadableRules(t *testing.T) {
 	s := newStore()
 	s.must(t, policy(1, "later", "key {"), token(2, "s", "later"))
-	if a, err := s.Asker("s", 0, acl.Scope{Open: true}); mvcc.CodeOf(err) != mvcc.Denied {
+	if a, err := s.Authorizer("s", 0, acl.Scope{Open: true}); mvcc.CodeOf(err) != mvcc.Denied {
 		t.Errorf("the token is %+v, %v", a, err)
 	}
 }
@@ -261,7 +261,7 @@ func TestBootstrapAndReset(t *testing.T) {
 		}
 	}
 	for _, secret := range []acl.Secret{"root1", "root2"} {
-		if a, err := s.Asker(secret, 0, acl.Scope{}); err != nil || !a.Decide(acl.ACL, "", acl.Write).Allowed {
+		if a, err := s.Authorizer(secret, 0, acl.Scope{}); err != nil || !a.Decide(acl.ACL, "", acl.Write).Allowed {
 			t.Errorf("%s cannot manage: %v", string(secret), err)
 		}
 	}

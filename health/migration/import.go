@@ -34,13 +34,13 @@ type Key struct {
 	LockIndex uint64 `codec:"LockIndex,omitempty"`
 }
 
-// Check normalizes and validates the import without reading the state.
-func (c *Import) Check() error {
+// Validate normalizes and validates the import without reading the state.
+func (c *Import) Validate() error {
 	if slices.ContainsFunc(c.Keys, func(k Key) bool { return k.Key == "" }) {
 		return errors.New("cannot import a key without a name")
 	}
 	for _, q := range c.Queries {
-		err := q.Check()
+		err := q.Validate()
 		if !acl.IsUUID(q.ID) || q.Session != "" {
 			err = errors.New("it must have a UUID in lower case and no session")
 		}
@@ -58,7 +58,7 @@ func (c *Import) Check() error {
 			return fmt.Errorf("cannot import the node %.256q: %v", r.Node.Name, err)
 		}
 	}
-	return c.ACL.Check()
+	return c.ACL.Validate()
 }
 
 // Admit returns an error if c's epoch is not the current [Status.Epoch], or if c changes a key that

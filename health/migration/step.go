@@ -55,8 +55,8 @@ type Heartbeat struct {
 	Record bool `codec:"Record"`
 }
 
-// Check validates the step without reading the state.
-func (c *Step) Check() error {
+// Validate validates the step without reading the state.
+func (c *Step) Validate() error {
 	switch c.Action {
 	case Begin, Pass:
 		if len(c.Source.Servers) == 0 {

@@ -168,9 +168,9 @@ func (x *Txn) SetStatus(s Status) {
 	}
 }
 
-// Mark records the ACL objects and prepared queries that c writes as owned by Consul, and removes
+// RecordOwnership records the ACL objects and prepared queries that c writes as owned by Consul, and removes
 // that record for the objects that c deletes.
-func (x *Txn) Mark(c *Import) {
+func (x *Txn) RecordOwnership(c *Import) {
 	unmark := func(kind Kind, ids []string) {
 		for _, id := range ids {
 			x.Load(&Object{kind, id}, nil)

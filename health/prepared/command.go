@@ -24,12 +24,12 @@ type Delete struct {
 	ID string `codec:"ID"`
 }
 
-// Check returns an error if the query can never be executed. Clients depend on the error messages.
+// Validate returns an error if the query can never be executed. Clients depend on the error messages.
 //
 // Templates are validated here, before the command enters the Raft log, and not when it is applied.
 // Whether an expression parses depends on the server's release, but all servers must apply a
 // command in the same way.
-func (q *Query) Check() error {
+func (q *Query) Validate() error {
 	refuse := func(format string, args ...any) error { return invalid("Invalid prepared query: "+format, args...) }
 	f := &q.Service.Failover
 	switch size := q.size(); {

@@ -27,7 +27,7 @@ func TestTemplateExpressions(t *testing.T) {
 	for _, c := range expressionTests {
 		q := templateQuery(c.text)
 		got, err := q.render(c.name)
-		if err = errors.Join(q.Check(), err); err != nil {
+		if err = errors.Join(q.Validate(), err); err != nil {
 			t.Errorf("%s: %v", c.text, err)
 		} else if got.Service.Service != c.want || q.MinProtocol() != c.protocol {
 			t.Errorf("%s: got %q and protocol %d, want %q and %d", c.text, got.Service.Service, q.MinProtocol(), c.want, c.protocol)
@@ -45,7 +45,7 @@ func TestInvalidTemplateExpressions(t *testing.T) {
 		"${" + strings.Repeat("(", 1000): "more than 64 levels",
 		"${" + strings.Repeat("!", 1000): "more than 64 levels",
 	} {
-		if err := templateQuery(text).Check(); err == nil || !strings.Contains(err.Error(), want) {
+		if err := templateQuery(text).Validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.40s: got %v, want %q", text, err, want)
 		}
 	}

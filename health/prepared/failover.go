@@ -15,8 +15,8 @@ type ExecuteRemote struct {
 	Service Service `codec:"Service"`
 }
 
-// Check returns an error if the request exceeds the size limit of a stored query.
-func (e *ExecuteRemote) Check() error {
+// Validate returns an error if the request exceeds the size limit of a stored query.
+func (e *ExecuteRemote) Validate() error {
 	if size := (&Query{Service: e.Service}).size(); size > maxSize {
 		return invalid("Invalid prepared query: it has %d bytes; the limit is %d", size, maxSize)
 	}

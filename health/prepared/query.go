@@ -78,9 +78,9 @@ type Target struct {
 // counts as named, even the catch-all template, whose name is empty.
 func (q *Query) Named() bool { return q.Name != "" || q.Template.Type != "" }
 
-// Mark is a row that stores a last-modified index: the Raft index of the last change to a group of
+// LastModified is a row that stores a last-modified index: the Raft index of the last change to a group of
 // rows. Name identifies the group.
-type Mark struct {
+type LastModified struct {
 	Name  string `codec:"Name"`
 	Index uint64 `codec:"Index"`
 }

@@ -6,14 +6,14 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// markQueries is the name of the [Mark] that holds the index of the last change to any prepared
+// markQueries is the name of the [LastModified] row that holds the index of the last change to any prepared
 // query.
 const markQueries = "queries"
 
 // Table is an immutable set of queries. [Table.Txn] creates the next version.
 type Table struct {
 	queries mvcc.Map[*Query] // by ID
-	marks   mvcc.Map[*Mark]
+	marks   mvcc.Map[*LastModified]
 
 	// byName and bySession are secondary indexes of queries, which are not persisted. byName is
 	// keyed by the name in lower case, and bySession by the session ID and the query ID.
@@ -22,7 +22,7 @@ type Table struct {
 
 // NewTable returns an empty table.
 func NewTable() Table {
-	return Table{queries: mvcc.New[*Query](), marks: mvcc.New[*Mark](), byName: mvcc.New[*Query](), bySession: mvcc.New[*Query]()}
+	return Table{queries: mvcc.New[*Query](), marks: mvcc.New[*LastModified](), byName: mvcc.New[*Query](), bySession: mvcc.New[*Query]()}
 }
 
 // Rows yields every persisted row, ordered by table and key, until yield returns false.
@@ -97,7 +97,7 @@ func (t Table) Explain(name string, w *mvcc.Watch) (*Query, uint64, error) {
 // tables, which is the task of package agent/state.
 type Txn struct {
 	queries           *mvcc.Txn[*Query]
-	marks             *mvcc.Txn[*Mark]
+	marks             *mvcc.Txn[*LastModified]
 	byName, bySession *mvcc.Txn[*Query]
 	index             uint64
 }
@@ -107,9 +107,9 @@ func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn {
 	return &Txn{queries: t.queries.Txn(j), marks: t.marks.Txn(j), byName: t.byName.Txn(nil), bySession: t.bySession.Txn(nil), index: index}
 }
 
-// GoOn continues the transaction with another log entry: all further changes get the given Raft
+// Continue continues the transaction with another log entry: all further changes get the given Raft
 // index.
-func (x *Txn) GoOn(index uint64) { x.index = index }
+func (x *Txn) Continue(index uint64) { x.index = index }
 
 // Commit returns the next version of the table.
 func (x *Txn) Commit() Table {
@@ -179,7 +179,7 @@ func (x *Txn) set(old *Query, q Query) error {
 	return nil
 }
 
-func (x *Txn) touch() { x.marks.Set(markQueries, &Mark{Name: markQueries, Index: x.index}) }
+func (x *Txn) touch() { x.marks.Set(markQueries, &LastModified{Name: markQueries, Index: x.index}) }
 
 func (x *Txn) link(q *Query) {
 	if q.Named() {
@@ -215,7 +215,7 @@ func (x *Txn) Load(before, after any) bool {
 		if after != nil {
 			x.link(r)
 		}
-	case *Mark:
+	case *LastModified:
 		mvcc.Load(x.marks, r.Name, r, after != nil)
 	default:
 		return false

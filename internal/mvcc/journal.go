@@ -14,7 +14,7 @@ type Change struct {
 }
 
 // Journal records the changes that one transaction makes to persisted rows, across all of its
-// tables. It also computes how those changes alter the state hash (see [Sum]).
+// tables. It also computes how those changes alter the state hash (see [Hash]).
 type Journal struct {
 	// Encode appends the canonical encoding of row to dst. The first byte of the encoding
 	// identifies the type of the row.
@@ -24,7 +24,7 @@ type Journal struct {
 
 	buf     []byte
 	changes []Change
-	sum     Sum
+	sum     Hash
 	bytes   int
 	copied  int
 
@@ -79,7 +79,7 @@ func (j *Journal) Forget() {
 }
 
 // Delta returns the amount that the transaction adds to the state hash.
-func (j *Journal) Delta() Sum { return j.sum }
+func (j *Journal) Delta() Hash { return j.sum }
 
 // Bytes returns the total encoded size of the old and new rows of all changes. The history uses it
 // to estimate the cost of retaining the changes.

@@ -113,7 +113,7 @@ func TestJournalBytes(t *testing.T) {
 	if j.Bytes() != size(1) {
 		t.Errorf("a deleted row of %d bytes is counted as %d", size(1), j.Bytes())
 	}
-	if sum := mvcc.HashRow(encode(nil, &row{"a", 1})).Add(j.Delta()); sum != (mvcc.Sum{}) {
+	if sum := mvcc.HashRow(encode(nil, &row{"a", 1})).Add(j.Delta()); sum != (mvcc.Hash{}) {
 		t.Errorf("the sum of an emptied map is %v", sum)
 	}
 }

@@ -25,7 +25,7 @@ type leaf struct {
 // stamp holds the hash and the length in bytes of a row's canonical encoding. It is zero in maps
 // that are not persisted, such as secondary indexes.
 type stamp struct {
-	sum    Sum
+	sum    Hash
 	size   uint32
 	memory uint32 // estimated bytes in memory; see [Meter]
 }

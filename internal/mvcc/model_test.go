@@ -27,8 +27,8 @@ func encode(dst []byte, r any) []byte {
 func newJournal() *mvcc.Journal { return &mvcc.Journal{Encode: encode} }
 
 // recount computes the state hash of a model from all of its rows.
-func recount(model map[string]int) mvcc.Sum {
-	var sum mvcc.Sum
+func recount(model map[string]int) mvcc.Hash {
+	var sum mvcc.Hash
 	for key, n := range model {
 		sum = sum.Add(mvcc.HashRow(encode(nil, &row{key, n})))
 	}
@@ -50,7 +50,7 @@ func randomKey(r *rand.Rand) string {
 type version struct {
 	m     mvcc.Map[*row]
 	model map[string]int
-	sum   mvcc.Sum
+	sum   mvcc.Hash
 }
 
 func (v version) check(t *testing.T, r *rand.Rand) {

@@ -50,13 +50,13 @@ type ReadOptions struct {
 	// Wait is the timeout of a blocking query, including any jitter. It is ignored if Index is
 	// zero.
 	Wait time.Duration
-	// Past, if it is not zero, requests the result as it was at an earlier index or time.
-	Past Past
+	// AsOf, if it is not zero, requests the result as it was at an earlier index or time.
+	AsOf PointInTime
 }
 
-// Past selects the point in the history for a point-in-time read: Index or, if Index is zero, the
+// PointInTime selects the point in the history for a point-in-time read: Index or, if Index is zero, the
 // time At.
-type Past struct {
+type PointInTime struct {
 	Index uint64
 	// At is in Unix milliseconds.
 	At int64
@@ -66,7 +66,7 @@ type Past struct {
 }
 
 // Asked reports whether p requests a point-in-time read.
-func (p Past) Asked() bool { return p.Index != 0 || p.At != 0 }
+func (p PointInTime) Asked() bool { return p.Index != 0 || p.At != 0 }
 
 // WriteOptions holds the options of a write: its caller and its target datacenter.
 type WriteOptions struct {
@@ -98,12 +98,12 @@ type Meta struct {
 	// Index is the Raft index of the last change to the result. A client can pass it as
 	// [ReadOptions.Index] to wait for the next change. It is never zero.
 	Index uint64
-	// Line is the epoch of the server's state, which changes when a snapshot replaces that state.
+	// Epoch is the epoch of the server's state, which changes when a snapshot replaces that state.
 	// The same index can stand for different contents in different epochs.
 	//
 	// For a query about one service or about all nodes, two results are equal if both their Index
-	// and their Line are equal.
-	Line uint64
+	// and their Epoch are equal.
+	Epoch uint64
 	// KnownLeader reports whether the responding server knows of a leader.
 	KnownLeader bool
 	// LastContact is the length of time during which the responding server may have missed
@@ -123,10 +123,10 @@ type Meta struct {
 	// agent's discovery cache or from the disk of a starting server. LastContact is then the age of
 	// the result.
 	Cached bool
-	// Held is the number of instances that the agent has added to the result from its cache,
-	// because the servers have lost them in a loss of data. If the read is denied, Held is the
+	// HeldInstances is the number of instances that the agent has added to the result from its cache,
+	// because the servers have lost them in a loss of data. If the read is denied, HeldInstances is the
 	// number of such instances that a stale read would return.
-	Held int
+	HeldInstances int
 	// Pin is set if the result is large, and another agent has sent it. While anything refers to
 	// Pin, later reads with the same result share this copy instead of receiving their own. A caller
 	// should therefore keep Pin for as long as it uses the result, and no longer, because Pin keeps

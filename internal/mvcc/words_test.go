@@ -70,12 +70,12 @@ func TestModeText(t *testing.T) {
 
 func TestSum(t *testing.T) {
 	const top = math.MaxUint64
-	for _, c := range []struct{ a, b, sum mvcc.Sum }{
-		{mvcc.Sum{}, mvcc.Sum{}, mvcc.Sum{}},
-		{mvcc.Sum{Lo: 1}, mvcc.Sum{Lo: 2}, mvcc.Sum{Lo: 3}},
-		{mvcc.Sum{Lo: top}, mvcc.Sum{Lo: 1}, mvcc.Sum{Hi: 1}},
-		{mvcc.Sum{Hi: top, Lo: top}, mvcc.Sum{Lo: 1}, mvcc.Sum{}},
-		{mvcc.Sum{Hi: top, Lo: 5}, mvcc.Sum{Hi: 1, Lo: top}, mvcc.Sum{Hi: 1, Lo: 4}},
+	for _, c := range []struct{ a, b, sum mvcc.Hash }{
+		{mvcc.Hash{}, mvcc.Hash{}, mvcc.Hash{}},
+		{mvcc.Hash{Lo: 1}, mvcc.Hash{Lo: 2}, mvcc.Hash{Lo: 3}},
+		{mvcc.Hash{Lo: top}, mvcc.Hash{Lo: 1}, mvcc.Hash{Hi: 1}},
+		{mvcc.Hash{Hi: top, Lo: top}, mvcc.Hash{Lo: 1}, mvcc.Hash{}},
+		{mvcc.Hash{Hi: top, Lo: 5}, mvcc.Hash{Hi: 1, Lo: top}, mvcc.Hash{Hi: 1, Lo: 4}},
 	} {
 		if got := c.a.Add(c.b); got != c.sum {
 			t.Errorf("%v + %v is %v, want %v", c.a, c.b, got, c.sum)
@@ -91,7 +91,7 @@ func TestHashRow(t *testing.T) {
 	if got, want := mvcc.HashRow(nil).String(), "e3b0c44298fc1c149afbf4c8996fb924"; got != want {
 		t.Errorf("the hash of nothing is %s, want %s", got, want)
 	}
-	if got, want := (mvcc.Sum{Hi: 1, Lo: 2}).String(), "00000000000000010000000000000002"; got != want {
+	if got, want := (mvcc.Hash{Hi: 1, Lo: 2}).String(), "00000000000000010000000000000002"; got != want {
 		t.Errorf("a sum reads %s, want %s", got, want)
 	}
 }

@@ -49,10 +49,10 @@ func (o Op) Puts() bool {
 	return o.Put != nil || (o.Txn != nil && (slices.ContainsFunc(o.Txn.Then, Op.Puts) || slices.ContainsFunc(o.Txn.Else, Op.Puts)))
 }
 
-// Check validates c without reading the store.
-func (c *Batch) Check() error {
+// Validate validates c without reading the store.
+func (c *Batch) Validate() error {
 	for _, o := range c.Ops {
-		if err := o.Check(); err != nil {
+		if err := o.Validate(); err != nil {
 			return err
 		}
 		if !o.Batchable() {

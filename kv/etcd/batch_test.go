@@ -26,7 +26,7 @@ func TestBatchMatchesSingleWrites(t *testing.T) {
 				If: []Compare{{Span: key(), Field: FieldVersion, Number: random.Int64N(2)}}, Then: []Op{simple()}, Else: []Op{simple()},
 			}})
 		}
-		equal(t, "check", c.Check(), nil)
+		equal(t, "check", c.Validate(), nil)
 		x := batched.Txn(nil, 0, 0)
 		out := must(x.Batch(c))
 		batched.Table = x.Commit()
@@ -49,7 +49,7 @@ func TestBatchStopsAtLargeResults(t *testing.T) {
 	must(s.write(put("a", strings.Repeat("v", maxBatchedBytes/2))))
 	out := must(s.Txn(nil, 0, 0).Batch(&Batch{Ops: slices.Repeat([]Op{{Range: &Range{Span: Span{Key: "a"}}}}, 5)}))
 	equal(t, "outcomes", len(out.Outcomes), 2)
-	if (&Batch{Ops: []Op{then(put("a", ""), put("b", ""))}}).Check() == nil {
+	if (&Batch{Ops: []Op{then(put("a", ""), put("b", ""))}}).Validate() == nil {
 		t.Error("a batch took a transaction with two writes")
 	}
 }

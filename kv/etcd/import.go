@@ -55,10 +55,10 @@ func (k ImportedKey) Item() imports.Item {
 	}
 }
 
-// Check validates c.
-func (c *Import) Check() error {
+// Validate validates c.
+func (c *Import) Validate() error {
 	for _, l := range c.Leases {
-		if err := (&Grant{ID: l.ID, TTL: l.TTL}).Check(); err != nil {
+		if err := (&Grant{ID: l.ID, TTL: l.TTL}).Validate(); err != nil {
 			return fmt.Errorf("cannot import lease %016x: %v", l.ID, err)
 		}
 	}

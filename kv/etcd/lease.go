@@ -54,8 +54,8 @@ type LeaseTime struct {
 // Duration returns the lease's TTL.
 func (l Lease) Duration() time.Duration { return time.Duration(l.TTL) * time.Second }
 
-// Check validates c and raises its TTL to the minimum.
-func (c *Grant) Check() error {
+// Validate validates c and raises its TTL to the minimum.
+func (c *Grant) Validate() error {
 	switch {
 	case c.ID == 0:
 		return invalid("the lease ID must not be zero")

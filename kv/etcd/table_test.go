@@ -176,7 +176,7 @@ func TestCheck(t *testing.T) {
 		"overlapping deletes": {then(del(Span{Key: "a"}), del(Span{"a", "b"})), nil},
 		"too deep":            {deep, ErrTooManyOps},
 	} {
-		equal(t, name, c.op.Check(), c.want)
+		equal(t, name, c.op.Validate(), c.want)
 	}
 }
 

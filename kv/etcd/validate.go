@@ -2,8 +2,8 @@ package etcd
 
 import "slices"
 
-// Check validates o without reading the store.
-func (o Op) Check() error {
+// Validate validates o without reading the store.
+func (o Op) Validate() error {
 	if err := o.checkFields(0); err != nil || o.Txn == nil {
 		return err
 	}

@@ -29,8 +29,8 @@ type Renew struct {
 	ID string `codec:"ID"`
 }
 
-// Check returns an error if the session's fields are invalid. Clients depend on the error messages.
-func (c *Create) Check() error {
+// Validate returns an error if the session's fields are invalid. Clients depend on the error messages.
+func (c *Create) Validate() error {
 	s := &c.Session
 	if s.Behavior != Release && s.Behavior != Delete {
 		return invalid("Invalid Behavior setting '%s'", s.Behavior)

@@ -27,7 +27,7 @@ type Session struct {
 	// Behavior is [Release] or [Delete].
 	Behavior string `codec:"Behavior"`
 	// TTL is the minimum time for which the session lasts after its creation or last renewal. It is
-	// stored as the client sent it; [Session.Life] returns the parsed value.
+	// stored as the client sent it; [Session.Duration] returns the parsed value.
 	TTL string `codec:"TTL"`
 	// Checks, NodeChecks and ServiceChecks list the health checks on the session's node that the
 	// session depends on. The session ends when one of them becomes critical or is deleted. Checks
@@ -51,8 +51,8 @@ type Check struct {
 // [MaxLockDelay].
 func (s *Session) Delay() time.Duration { return min(max(s.LockDelay, 0), MaxLockDelay) }
 
-// Life returns the session's TTL as a duration, or zero if the session has no TTL.
-func (s *Session) Life() time.Duration {
+// Duration returns the session's TTL as a duration, or zero if the session has no TTL.
+func (s *Session) Duration() time.Duration {
 	life, err := time.ParseDuration(s.TTL)
 	if err != nil {
 		return 0
@@ -76,9 +76,9 @@ func (s *Session) Linked() iter.Seq[string] {
 	}
 }
 
-// Mark is a row that stores a last-modified index under a name. The session table has one, which
+// LastModified is a row that stores a last-modified index under a name. The session table has one, which
 // holds the Raft index of the last change to any session.
-type Mark struct {
+type LastModified struct {
 	Name  string `codec:"Name"`
 	Index uint64 `codec:"Index"`
 }

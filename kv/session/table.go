@@ -6,13 +6,13 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// markSessions is the name of the [Mark] that holds the index of the last change to any session.
+// markSessions is the name of the [LastModified] row that holds the index of the last change to any session.
 const markSessions = "sessions"
 
 // Table is an immutable set of sessions. [Table.Txn] creates the next version.
 type Table struct {
 	sessions mvcc.Map[*Session] // by ID
-	marks    mvcc.Map[*Mark]
+	marks    mvcc.Map[*LastModified]
 
 	// byNode and byCheck are secondary indexes of sessions, and are not persisted. The keys of
 	// byNode consist of the node and the session ID. The keys of byCheck consist of the node, the
@@ -22,7 +22,7 @@ type Table struct {
 
 // NewTable returns an empty table.
 func NewTable() Table {
-	return Table{sessions: mvcc.New[*Session](), marks: mvcc.New[*Mark](), byNode: mvcc.New[*Session](), byCheck: mvcc.New[*Session]()}
+	return Table{sessions: mvcc.New[*Session](), marks: mvcc.New[*LastModified](), byNode: mvcc.New[*Session](), byCheck: mvcc.New[*Session]()}
 }
 
 // Rows yields every persisted row, ordered by table and key, until yield returns false.
@@ -70,7 +70,7 @@ func (t Table) index(w *mvcc.Watch) uint64 {
 // sessions; package agent/state applies the effects on other tables, such as releasing locks.
 type Txn struct {
 	sessions        *mvcc.Txn[*Session]
-	marks           *mvcc.Txn[*Mark]
+	marks           *mvcc.Txn[*LastModified]
 	byNode, byCheck *mvcc.Txn[*Session]
 	index           uint64
 }
@@ -80,8 +80,8 @@ func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn {
 	return &Txn{sessions: t.sessions.Txn(j), marks: t.marks.Txn(j), byNode: t.byNode.Txn(nil), byCheck: t.byCheck.Txn(nil), index: index}
 }
 
-// GoOn assigns the following changes to another Raft index.
-func (x *Txn) GoOn(index uint64) { x.index = index }
+// Continue assigns the following changes to another Raft index.
+func (x *Txn) Continue(index uint64) { x.index = index }
 
 // Commit returns the next version of the table.
 func (x *Txn) Commit() Table {
@@ -135,7 +135,7 @@ func (x *Txn) Delete(id string) bool {
 	return ok
 }
 
-func (x *Txn) touch() { x.marks.Set(markSessions, &Mark{Name: markSessions, Index: x.index}) }
+func (x *Txn) touch() { x.marks.Set(markSessions, &LastModified{Name: markSessions, Index: x.index}) }
 
 func (x *Txn) link(s *Session) {
 	x.byNode.Set(nodeKey(s.Node, s.ID), s)
@@ -167,7 +167,7 @@ func (x *Txn) Load(before, after any) bool {
 		if after != nil {
 			x.link(r)
 		}
-	case *Mark:
+	case *LastModified:
 		mvcc.Load(x.marks, r.Name, r, after != nil)
 	default:
 		return false

@@ -28,10 +28,10 @@ type ImportedNode struct {
 // describes the source ensemble itself.
 func Importable(path string) bool { return !strings.HasPrefix(path+"/", "/zookeeper/") }
 
-// Check returns an error if the node cannot be imported as it is: its path is invalid or reserved,
+// Validate returns an error if the node cannot be imported as it is: its path is invalid or reserved,
 // it is ephemeral, a zxid is too large, or its ACL cannot be stored without changing who has
 // access.
-func (n *ImportedNode) Check() error {
+func (n *ImportedNode) Validate() error {
 	s := n.Stat
 	switch {
 	case !ValidPath(n.Path) || !Importable(n.Path):
@@ -92,11 +92,11 @@ func (n *Node) item() imports.Item {
 		n.Czxid, n.Mzxid, n.Pzxid, n.Ctime, n.Mtime, int64(n.Version), int64(n.Aversion), int64(n.Sequence))}
 }
 
-// Check validates c.
-func (c *Import) Check() error {
+// Validate validates c.
+func (c *Import) Validate() error {
 	size := 0
 	for i := range c.Nodes {
-		if err := c.Nodes[i].Check(); err != nil {
+		if err := c.Nodes[i].Validate(); err != nil {
 			return err
 		}
 		size += c.Nodes[i].Size()

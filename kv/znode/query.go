@@ -16,8 +16,8 @@ type Get struct {
 	Management bool `codec:"Management"`
 }
 
-// Check validates the path. It also resets Management, which only the server may set.
-func (q *Get) Check() error {
+// Validate validates the path. It also resets Management, which only the server may set.
+func (q *Get) Validate() error {
 	if q.Management {
 		q.Management = false
 	}

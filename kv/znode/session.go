@@ -54,9 +54,9 @@ type Connect struct {
 	Client       string `codec:"Client"`
 }
 
-// Check validates the command and limits its size. The limit matters because the command needs no
+// Validate validates the command and limits its size. The limit matters because the command needs no
 // permission, and is accepted even if the tree has reached its quota.
-func (c *Connect) Check() error {
+func (c *Connect) Validate() error {
 	if len(c.PasswordHash) != sha256.Size || c.Timeout <= 0 || len(c.Server)+len(c.Client) > rowBytes {
 		return fmt.Errorf("invalid ZooKeeper session: it needs a SHA-256 password hash, a positive timeout and at most %d bytes of addresses", rowBytes)
 	}

@@ -18,8 +18,8 @@ func TestConnectIsBounded(t *testing.T) {
 		"long addresses": func(c *Connect) { c.Client += "c" },
 	} {
 		c := &Connect{PasswordHash: make([]byte, sha256.Size), Timeout: 1, Server: strings.Repeat("s", rowBytes-1), Client: "c"}
-		equal(t, "at the limits", c.Check(), nil)
-		if change(c); c.Check() == nil {
+		equal(t, "at the limits", c.Validate(), nil)
+		if change(c); c.Validate() == nil {
 			t.Errorf("%s: the command was accepted", name)
 		}
 	}

@@ -216,7 +216,7 @@ func TestQueries(t *testing.T) {
 	equal(t, "last page", []string{page.Children[0].Path, page.Children[1].Kind, page.Next}, []string{"/a/xy", "ephemeral", ""})
 
 	claimed := &Get{Path: "/a/z", Management: true}
-	equal(t, "check", claimed.Check(), nil)
+	equal(t, "check", claimed.Validate(), nil)
 	_, _, err := z.Get(claimed, nil)
 	equal(t, "unreadable node", mvcc.CodeOf(err), mvcc.Denied)
 

@@ -93,7 +93,7 @@ type client struct {
 // lastSums holds a recent checksum of each query's result. A new agent subscribes with that
 // checksum, because transferring the full initial results to all agents would take minutes on one
 // host.
-var lastSums = cache.New[string, subscription.Sum](1<<16, 0)
+var lastSums = cache.New[string, subscription.Checksum](1<<16, 0)
 
 type tokens struct{}
 
@@ -229,7 +229,7 @@ func (c *client) subscribe(ctx context.Context, id string) error {
 			}
 			for _, difference := range e.Parts {
 				q := &c.followed[e.Number]
-				q.Have = subscription.Sum(difference)
+				q.Have = subscription.Checksum(difference)
 				lastSums.Put(string(q.Query), q.Have, 0)
 				c.seen[e.Number].Store(max(c.seen[e.Number].Load(), roundOf(difference)))
 			}

@@ -57,9 +57,9 @@ func OpenStream(ctx context.Context, a *agenttest.Agent, query, last, token stri
 	return &Stream{response.Body, bufio.NewReader(response.Body)}, nil
 }
 
-// FollowChanges is like [OpenStream], but fails the test on an error. The stream ends with the
+// WatchChanges is like [OpenStream], but fails the test on an error. The stream ends with the
 // test, or after a minute.
-func FollowChanges(t testing.TB, a *agenttest.Agent, query, last, token string) *Stream {
+func WatchChanges(t testing.TB, a *agenttest.Agent, query, last, token string) *Stream {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	s, err := OpenStream(ctx, a, query, last, token)

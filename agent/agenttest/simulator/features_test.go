@@ -241,7 +241,7 @@ func (c *clients) corruptRow() {
 			if err != nil {
 				return err
 			}
-			_, v, err := state.VerifyArchive(strings.NewReader(backup.body), nil)
+			_, v, err := state.VerifySnapshotFile(strings.NewReader(backup.body), nil)
 			if err != nil || (consulStore{}).lookUp(v, "fragile") != "right" {
 				c.fail("the backup of %s is corrupt: %v", s.name, err)
 			}

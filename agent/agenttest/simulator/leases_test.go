@@ -287,15 +287,15 @@ func (h *history) checkLock() {
 		case !held && holder != "":
 			holder, released = "", after.at
 		case !held || e.Session == holder:
-		case e.Fence <= fence:
-			h.fail("the fencing token %d follows %d", e.Fence, fence)
+		case e.FencingToken <= fence:
+			h.fail("the fencing token %d follows %d", e.FencingToken, fence)
 		case !released.IsZero() && after.at.Sub(released) < lockDelay:
 			h.fail("the lock was acquired at index %d, %v into a delay of %v", after.Index, after.at.Sub(released), lockDelay)
 		default:
 			if !released.IsZero() {
 				h.trace.add("the lock was acquired after a delay")
 			}
-			holder, fence = e.Session, e.Fence
+			holder, fence = e.Session, e.FencingToken
 		}
 	}
 }

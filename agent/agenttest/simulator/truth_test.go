@@ -62,7 +62,7 @@ func listingOf(s step, node, id string) (l listing) {
 	alive := s.Health.Check(node, health.SerfHealth)
 	l.nodeGone = alive == nil || alive.Status == health.Critical
 	hasFailed := func(c *health.Check) bool { return c.Name == ownCheck && c.Status == health.Critical }
-	answer, _ := s.Answer(&health.ServiceQuery{Service: "web"}, nil) // cannot fail, because the query is valid
+	answer, _ := s.Query(&health.ServiceQuery{Service: "web"}, nil) // cannot fail, because the query is valid
 	for _, e := range answer.Value.([]health.Entry) {
 		if e.Node.Name == node && e.Service.ID == id {
 			l.attributes = attributes{e.Service.Port, e.Service.Weights.Passing, strings.Join(e.Service.Tags, ",")}

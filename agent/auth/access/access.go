@@ -31,7 +31,7 @@ type Reader interface {
 
 // finder resolves a token from the agent's own data: a server's state, or a client agent's cache.
 type finder interface {
-	find(ctx context.Context, token string) (*acl.Asker, error)
+	find(ctx context.Context, token string) (*acl.Authorizer, error)
 }
 
 // errGone is the denial for a token that is known to have expired or been deleted. Unlike a token
@@ -46,30 +46,30 @@ type Access struct {
 
 	store          Reader
 	finder         finder
-	recovery       func() string // returns the recovery token's secret, or ""
-	recoveryCaller *acl.Asker    // the permissions of the recovery token
+	recovery       func() string   // returns the recovery token's secret, or ""
+	recoveryCaller *acl.Authorizer // the permissions of the recovery token
 }
 
 func newAccess(node string, recovery func() string, store Reader, f finder) *Access {
 	rules := []acl.Rule{{Resource: acl.Agent, Name: node, Access: acl.Write}, {Resource: acl.Node, Prefix: true, Access: acl.Read}}
 	grants := []acl.Grant{{Policy: "agent recovery token", Rules: rules}}
-	return &Access{store: store, finder: f, recovery: recovery, recoveryCaller: &acl.Asker{Accessor: RecoveryAccessor, Permissions: acl.Compile(grants, false)}}
+	return &Access{store: store, finder: f, recovery: recovery, recoveryCaller: &acl.Authorizer{Accessor: RecoveryAccessor, Permissions: acl.Compile(grants, false)}}
 }
 
 // Server returns the Access of a server, which resolves tokens in its own copy of the state. view
 // must return a view in the requested consistency mode. store is used for lookups at the leader or
 // at another server.
-func Server(node string, recovery func() string, store Reader, view func(context.Context, mvcc.ReadOptions) (*state.View, mvcc.Meta, error), r *enforce.Rights) *Access {
+func Server(node string, recovery func() string, store Reader, view func(context.Context, mvcc.ReadOptions) (*state.View, mvcc.Meta, error), r *enforce.Enforcer) *Access {
 	return newAccess(node, recovery, store, server{store, view, r})
 }
 
 type server struct {
 	store  Reader
 	view   func(context.Context, mvcc.ReadOptions) (*state.View, mvcc.Meta, error)
-	rights *enforce.Rights
+	rights *enforce.Enforcer
 }
 
-func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
+func (s server) find(ctx context.Context, token string) (*acl.Authorizer, error) {
 	limited := ctx
 	if ctx.Err() == nil { // a caller that does not wait needs no timer
 		var cancel context.CancelFunc
@@ -87,15 +87,15 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 		// This server lags, so its own view may be outdated. Read through the store, which asks
 		// another server while this one is behind.
 		if g, _, err := readGrants(ctx, s.store, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, ""); err == nil {
-			return g.Asker()
+			return g.Authorizer()
 		} else if mvcc.CodeOf(err) == mvcc.Denied {
-			if _, unknown := s.rights.Asker(v, token); unknown == nil {
+			if _, unknown := s.rights.Authorizer(v, token); unknown == nil {
 				return nil, errGone
 			}
 			return nil, err
 		}
 	}
-	caller, err := s.rights.Asker(v, token)
+	caller, err := s.rights.Authorizer(v, token)
 	if err != nil {
 		if stored, _ := v.ACL.Token(&acl.TokenQuery{Secret: acl.Secret(token)}, nil); stored != nil && stored.Expired(s.rights.Now().UnixNano()) {
 			return nil, errGone
@@ -104,10 +104,10 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 	return caller, err
 }
 
-// Asker returns the identity and the permissions of a token. If this agent does not know the token,
-// Asker looks it up at the leader. If the leader does not respond, the error has the code
+// Authorizer returns the identity and the permissions of a token. If this agent does not know the token,
+// Authorizer looks it up at the leader. If the leader does not respond, the error has the code
 // [mvcc.RetryLater] and wraps the denial.
-func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
+func (a *Access) Authorizer(ctx context.Context, token string) (*acl.Authorizer, error) {
 	if a.isRecovery(token) {
 		return a.recoveryCaller, nil
 	}
@@ -125,7 +125,7 @@ func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
 	g, _, again := readGrants(limited, a.store, mvcc.ReadOptions{Token: token}, "")
 	switch {
 	case again == nil:
-		return g.Asker()
+		return g.Authorizer()
 	case mvcc.CodeOf(again) == mvcc.Denied, err == errGone, IsUnreachable(err):
 		return nil, err
 	case limited.Err() != nil:
@@ -142,7 +142,7 @@ type unconfirmed struct{ temporary, denial error }
 func (e unconfirmed) Error() string   { return e.temporary.Error() }
 func (e unconfirmed) Unwrap() []error { return []error{e.temporary, e.denial} }
 
-// Accessor returns the accessor ID of a token, or "" if this agent cannot find it. Unlike [Access.Asker],
+// Accessor returns the accessor ID of a token, or "" if this agent cannot find it. Unlike [Access.Authorizer],
 // it does not ask the leader about an unknown token.
 func (a *Access) Accessor(ctx context.Context, token string) string {
 	if a.isRecovery(token) {
@@ -162,14 +162,14 @@ func (a *Access) isRecovery(token string) bool {
 	return secret != "" && acl.Secret(secret).Equal(acl.Secret(token))
 }
 
-// AskerOf returns the identity and the permissions of the token with an accessor ID. token is the
+// AuthorizerOf returns the identity and the permissions of the token with an accessor ID. token is the
 // caller's own token, with which the lookup is authorized.
-func (a *Access) AskerOf(ctx context.Context, token, accessor string) (*acl.Asker, error) {
+func (a *Access) AuthorizerOf(ctx context.Context, token, accessor string) (*acl.Authorizer, error) {
 	g, _, err := readGrants(ctx, a.store, mvcc.ReadOptions{Token: token}, accessor)
 	if err != nil {
 		return nil, err
 	}
-	return g.Asker()
+	return g.Authorizer()
 }
 
 // readGrants reads the permissions of the token with an accessor ID, or those of o.Token if

@@ -82,13 +82,13 @@ func TestClient(t *testing.T) {
 			}
 			again := &servers{err: lost} // a denied token is looked up a second time
 			a := Client(nil, "n1", func() string { return "recovery" }, again, from, c.down, time.Now)
-			asker, err := a.Asker(t.Context(), c.token)
+			authorizer, err := a.Authorizer(t.Context(), c.token)
 			got := refused
 			switch {
 			case err != nil:
-			case asker.Decide(acl.Key, "x", acl.Write).Allowed:
+			case authorizer.Decide(acl.Key, "x", acl.Write).Allowed:
 				got = open
-			case asker.Decide(acl.Agent, "n1", acl.Read).Allowed:
+			case authorizer.Decide(acl.Agent, "n1", acl.Read).Allowed:
 				got = may
 			default:
 				got = mayNot
@@ -96,18 +96,18 @@ func TestClient(t *testing.T) {
 			if got != c.want {
 				t.Errorf("%s, want %s (%v)", got, c.want, err)
 			}
-			if c.token == "recovery" && (from.asked+again.asked > 0 || !asker.Decide(acl.Agent, "n1", acl.Write).Allowed || asker.Decide(acl.Agent, "n2", acl.Read).Allowed) {
+			if c.token == "recovery" && (from.asked+again.asked > 0 || !authorizer.Decide(acl.Agent, "n1", acl.Write).Allowed || authorizer.Decide(acl.Agent, "n2", acl.Read).Allowed) {
 				t.Errorf("the recovery token is for this agent alone, and no server is asked (%d were)", from.asked+again.asked)
 			}
 		})
 	}
 	from := &servers{tokens: known, meta: leader}
 	a := Client(nil, "n1", func() string { return "" }, from, from, Down{}, time.Now)
-	if _, err := a.Asker(t.Context(), ""); mvcc.CodeOf(err) != mvcc.Denied {
+	if _, err := a.Authorizer(t.Context(), ""); mvcc.CodeOf(err) != mvcc.Denied {
 		t.Errorf("no token is the recovery token: %v", err)
 	}
-	if asker, err := a.AskerOf(t.Context(), "root", "reader"); err != nil || asker.Accessor != "r" {
-		t.Errorf("the owner of another token: %+v, %v", asker, err)
+	if authorizer, err := a.AuthorizerOf(t.Context(), "root", "reader"); err != nil || authorizer.Accessor != "r" {
+		t.Errorf("the owner of another token: %+v, %v", authorizer, err)
 	}
 }
 
@@ -125,17 +125,17 @@ func TestServer(t *testing.T) {
 		}
 		others := &servers{tokens: map[string]*acl.Granted{"new": {Accessor: "n", Open: true}}}
 		a := Server("n1", func() string { return "recovery" }, others, view, enforce.New(enforce.Config{Now: time.Now}))
-		if _, err := a.Asker(t.Context(), "new"); mvcc.CodeOf(err) != mvcc.NoLeader {
+		if _, err := a.Authorizer(t.Context(), "new"); mvcc.CodeOf(err) != mvcc.NoLeader {
 			t.Errorf("without a leader: %v", err)
 		}
-		if _, err := a.Asker(t.Context(), "recovery"); err != nil {
+		if _, err := a.Authorizer(t.Context(), "recovery"); err != nil {
 			t.Errorf("the recovery token: %v", err)
 		}
 		led = true
-		if asker, err := a.Asker(t.Context(), "new"); err != nil || asker.Accessor != "n" {
+		if authorizer, err := a.Authorizer(t.Context(), "new"); err != nil || authorizer.Accessor != "n" {
 			t.Errorf("a new token: %v", err)
 		}
-		if _, err := a.Asker(t.Context(), "guess"); mvcc.CodeOf(err) != mvcc.Denied {
+		if _, err := a.Authorizer(t.Context(), "guess"); mvcc.CodeOf(err) != mvcc.Denied {
 			t.Errorf("an unknown token: %v", err)
 		}
 	})
@@ -195,7 +195,7 @@ func TestOnlyTheLeaderDeniesAnUnknownToken(t *testing.T) {
 			"expired":     {"expired", behind, slowLeader{}, mvcc.Denied},
 			"down policy": {"new", &servers{err: &mvcc.Error{Code: mvcc.NoLeader}}, slowLeader{}, mvcc.Denied},
 		} {
-			_, err := Client(nil, "n1", func() string { return "" }, c.leader, c.local, Down{Policy: "deny"}, time.Now).Asker(t.Context(), c.token)
+			_, err := Client(nil, "n1", func() string { return "" }, c.leader, c.local, Down{Policy: "deny"}, time.Now).Authorizer(t.Context(), c.token)
 			if mvcc.CodeOf(err) != c.want || !errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) || c.want != mvcc.Denied && strings.Contains(err.Error(), "ACL not found") {
 				t.Errorf("%s: got code %d, want %d: %v", name, mvcc.CodeOf(err), c.want, err)
 			}
@@ -223,7 +223,7 @@ func TestDistantLeaderResolvesANewToken(t *testing.T) {
 		leader := distant{&servers{tokens: map[string]*acl.Granted{"new": {Accessor: "n"}}}, 1200 * time.Millisecond}
 		a := Client(nil, "n1", func() string { return "" }, leader, &servers{}, Down{Policy: "deny"}, time.Now)
 		a.RoundTrip = func() time.Duration { return leader.roundTrip }
-		if _, err := a.Asker(t.Context(), "new"); err != nil {
+		if _, err := a.Authorizer(t.Context(), "new"); err != nil {
 			t.Error(err)
 		}
 	})

@@ -13,8 +13,8 @@ import (
 
 // Limits of the cache of compiled permissions.
 const (
-	maxAskers     = 1024
-	maxAskerBytes = 32 << 20
+	maxAuthorizers     = 1024
+	maxAuthorizerBytes = 32 << 20
 )
 
 // Down configures how a client agent resolves tokens while it cannot reach any server.
@@ -33,18 +33,18 @@ type Down struct {
 // age while no server can be reached. store is used for lookups at the leader. The memory of the
 // compiled permissions is charged to pool, which may be nil.
 func Client(pool *cache.Pool, node string, recovery func() string, store, kept Reader, down Down, now func() time.Time) *Access {
-	c := client{kept, down, now, cache.New[*acl.Granted, *acl.Asker](maxAskers, maxAskerBytes).Join(pool)}
+	c := client{kept, down, now, cache.New[*acl.Granted, *acl.Authorizer](maxAuthorizers, maxAuthorizerBytes).Join(pool)}
 	return newAccess(node, recovery, store, c)
 }
 
 type client struct {
-	cached Reader
-	down   Down
-	now    func() time.Time
-	askers *cache.Cache[*acl.Granted, *acl.Asker]
+	cached      Reader
+	down        Down
+	now         func() time.Time
+	authorizers *cache.Cache[*acl.Granted, *acl.Authorizer]
 }
 
-func (c client) find(ctx context.Context, token string) (*acl.Asker, error) {
+func (c client) find(ctx context.Context, token string) (*acl.Authorizer, error) {
 	g, meta, err := readGrants(ctx, c.cached, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, "")
 	switch {
 	case isOutage(err):
@@ -56,12 +56,12 @@ func (c client) find(ctx context.Context, token string) (*acl.Asker, error) {
 	case g.ExpiresAt != 0 && c.now().UnixNano() >= g.ExpiresAt:
 		return nil, errGone
 	}
-	if a, ok := c.askers.Get(g); ok {
+	if a, ok := c.authorizers.Get(g); ok {
 		return a, nil
 	}
-	a, err := g.Asker()
+	a, err := g.Authorizer()
 	if err == nil {
-		c.askers.Put(g, a, a.Size())
+		c.authorizers.Put(g, a, a.Size())
 	}
 	return a, err
 }
@@ -78,9 +78,9 @@ func isOutage(err error) bool {
 
 // applyDownPolicy decides about a token that has no usable cached permissions while no server can
 // be reached. It returns either the anonymous identity with all permissions, or a denial.
-func (c client) applyDownPolicy() (*acl.Asker, error) {
+func (c client) applyDownPolicy() (*acl.Authorizer, error) {
 	if p := DownPolicyOf(c.down.Policy); p.Allows || (p.ExtendsCache && c.down.Open) {
-		return &acl.Asker{Accessor: acl.AnonymousAccessor, Permissions: acl.Compile(nil, true)}, nil
+		return &acl.Authorizer{Accessor: acl.AnonymousAccessor, Permissions: acl.Compile(nil, true)}, nil
 	}
 	return nil, unresolved{&mvcc.Error{Code: mvcc.Denied, Text: textUnreachable + ", and acl.down_policy is \"" + c.down.Policy + "\""}}
 }

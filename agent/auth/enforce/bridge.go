@@ -12,7 +12,7 @@ import (
 // checkBridgeToken rejects a bridge definition whose ACL token is invalid, or is missing although
 // the bridge needs one. If such a definition replaced a working one, the bridge would stop updating
 // its instances, or would deregister them.
-func (r *Rights) checkBridgeToken(v *state.View, d *bridge.Definition) error {
+func (r *Enforcer) checkBridgeToken(v *state.View, d *bridge.Definition) error {
 	switch a, err := r.caller(v, string(d.Token)); {
 	case err != nil:
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "the bridge's token does not exist or has expired"}

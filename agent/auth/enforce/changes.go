@@ -46,8 +46,8 @@ func (a reader) changes(q *health.Changes) (*health.Changes, filter, error) {
 		removed := false
 		for _, s := range all.Steps {
 			if f := filters[s.Of]; f != nil {
-				before, hidBefore := s.Before.Cut(f)
-				after, hidAfter := s.After.Cut(f)
+				before, hidBefore := s.Before.Filter(f)
+				after, hidAfter := s.After.Filter(f)
 				s.Before, s.After = before, after
 				removed = removed || hidBefore || hidAfter
 			}
@@ -69,7 +69,7 @@ func (a reader) changes(q *health.Changes) (*health.Changes, filter, error) {
 // may not read every node. The service list cannot be filtered by node, because it does not say
 // which nodes it was built from. The filter rebuilds the list from the readable instances.
 func withInstances(a *caller, q *health.Changes) *health.Changes {
-	services := func(f health.Followed) bool { return f.Kind == health.FollowServices }
+	services := func(f health.Watched) bool { return f.Kind == health.WatchServices }
 	if a.seesNodes || !slices.ContainsFunc(q.Of, services) {
 		return q
 	}
@@ -77,7 +77,7 @@ func withInstances(a *caller, q *health.Changes) *health.Changes {
 	replaced.Of = slices.Clone(q.Of)
 	for i, f := range q.Of {
 		if services(f) {
-			replaced.Of[i].Kind = health.FollowInstances
+			replaced.Of[i].Kind = health.WatchInstances
 		}
 	}
 	return &replaced
@@ -85,7 +85,7 @@ func withInstances(a *caller, q *health.Changes) *health.Changes {
 
 // fingerprintOf returns a hash of a token's identity and permissions. The hash is the same on all
 // servers.
-func fingerprintOf(a *acl.Asker) string {
+func fingerprintOf(a *acl.Authorizer) string {
 	g := a.Granted()
 	g.ExpiresAt = 0
 	text, _ := json.Marshal(g) // strings and numbers always encode

@@ -37,7 +37,7 @@ func (a *caller) drainPreview(v *state.View, q *health.DrainPreview) (filter, er
 }
 
 // FilterResult removes what the caller may not read from the result of a command. Only drains have such results.
-func (r *Rights) FilterResult(v *state.View, token string, cmd any, result state.Result) state.Result {
+func (r *Enforcer) FilterResult(v *state.View, token string, cmd any, result state.Result) state.Result {
 	var drain health.SetDrain
 	switch c := cmd.(type) {
 	case *health.SetDrain:

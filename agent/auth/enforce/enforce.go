@@ -36,8 +36,8 @@ type Config struct {
 	Caches *cache.Pool
 }
 
-// Rights authorizes queries and commands. It is safe for concurrent use.
-type Rights struct {
+// Enforcer authorizes queries and commands. It is safe for concurrent use.
+type Enforcer struct {
 	Config
 	// rules is [allRules]. The rule for change streams looks up other rules here, because naming
 	// that variable would be an initialization cycle.
@@ -49,13 +49,13 @@ type Rights struct {
 }
 
 // New returns a Rights with an empty cache.
-func New(c Config) *Rights {
-	return &Rights{Config: c, rules: allRules, callers: cache.New[[sha256.Size]byte, *caller](maxCallers, maxCallerBytes).Join(c.Caches), waiting: map[*caller]bool{}}
+func New(c Config) *Enforcer {
+	return &Enforcer{Config: c, rules: allRules, callers: cache.New[[sha256.Size]byte, *caller](maxCallers, maxCallerBytes).Join(c.Caches), waiting: map[*caller]bool{}}
 }
 
 // caller is a valid token with its compiled permissions.
 type caller struct {
-	*acl.Asker
+	*acl.Authorizer
 	// seesNodes and the other flags are set if the caller may read every resource of that kind.
 	seesNodes, seesServices, seesKeys, seesSessions bool
 
@@ -68,7 +68,7 @@ type caller struct {
 	// weak, so that idle callers do not keep old tables in memory.
 	table           weak.Pointer[acl.Table]
 	blockingQueries int           // number of blocking queries
-	changed         chan struct{} // see [Rights.Follow]
+	changed         chan struct{} // see [Enforcer.Follow]
 	revoked         bool          // whether changed has been closed
 }
 
@@ -79,7 +79,7 @@ func (a *caller) valid(v *state.View, now int64) bool {
 		return false
 	}
 	if a.table.Value() != v.ACL {
-		if !v.ACL.Made(a.Asker) {
+		if !v.ACL.Made(a.Authorizer) {
 			return false
 		}
 		a.table = weak.Make(v.ACL)
@@ -89,7 +89,7 @@ func (a *caller) valid(v *state.View, now int64) bool {
 
 // caller resolves a token to its permissions. In a secondary datacenter, it may block on a request
 // to the primary datacenter.
-func (r *Rights) caller(v *state.View, token string) (*caller, error) {
+func (r *Enforcer) caller(v *state.View, token string) (*caller, error) {
 	if r.Primary != nil {
 		return r.callerInSecondary(v, token)
 	}
@@ -98,7 +98,7 @@ func (r *Rights) caller(v *state.View, token string) (*caller, error) {
 
 // storedCaller resolves a token in v. The result is cached until the token, or one of its policies
 // or roles, changes.
-func (r *Rights) storedCaller(v *state.View, token string) (*caller, error) {
+func (r *Enforcer) storedCaller(v *state.View, token string) (*caller, error) {
 	now := r.Now().UnixNano()
 	key := callerKey(token)
 	r.mu.Lock()
@@ -106,7 +106,7 @@ func (r *Rights) storedCaller(v *state.View, token string) (*caller, error) {
 	if a, ok := r.callers.Get(key); ok && a.valid(v, now) {
 		return a, nil
 	}
-	found, err := v.ACL.Asker(acl.Secret(token), now, r.Scope)
+	found, err := v.ACL.Authorizer(acl.Secret(token), now, r.Scope)
 	if err != nil {
 		return nil, err
 	}
@@ -119,9 +119,9 @@ func (r *Rights) storedCaller(v *state.View, token string) (*caller, error) {
 // callerKey hashes a token, because a lookup by the secret itself would leak it through timing.
 func callerKey(token string) [sha256.Size]byte { return sha256.Sum256([]byte(token)) }
 
-func newCaller(found *acl.Asker, token string) *caller {
+func newCaller(found *acl.Authorizer, token string) *caller {
 	all := func(r acl.Resource) bool { return found.DecideBelow(r, "", acl.Read).Allowed }
-	a := &caller{Asker: found, secret: acl.Secret(strings.Clone(token)), seesNodes: all(acl.Node), seesServices: all(acl.Service), seesKeys: all(acl.Key), seesSessions: all(acl.Session)}
+	a := &caller{Authorizer: found, secret: acl.Secret(strings.Clone(token)), seesNodes: all(acl.Node), seesServices: all(acl.Service), seesKeys: all(acl.Key), seesSessions: all(acl.Session)}
 	a.fingerprint = sync.OnceValue(func() string { return fingerprintOf(found) })
 	a.visibility = sync.OnceValue(func() string { return Visibility(found) })
 	return a

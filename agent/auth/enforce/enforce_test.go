@@ -24,7 +24,7 @@ import (
 // server is a state machine together with the Rights that authorize requests against it.
 type server struct {
 	*state.Machine
-	*Rights
+	*Enforcer
 	t     testing.TB
 	index uint64
 	now   time.Time
@@ -34,7 +34,7 @@ type server struct {
 // "closed". Each node has an instance of the services "web" and "db".
 func newServer(t testing.TB) *server {
 	s := &server{Machine: state.NewMachine(), t: t, now: time.Unix(1_700_000_000, 0)}
-	s.Rights = New(Config{Scope: acl.Scope{Datacenter: "dc1"}, Now: func() time.Time { return s.now }})
+	s.Enforcer = New(Config{Scope: acl.Scope{Datacenter: "dc1"}, Now: func() time.Time { return s.now }})
 	management := acl.ManagementToken(id(0), "root", "", 0)
 	s.apply(acl.NewInstall(0, &management))
 	for i, node := range []string{"open", "closed"} {
@@ -90,7 +90,7 @@ func (s *server) token(name, rules string) {
 func (s *server) read(token string, q any) string {
 	s.t.Helper()
 	v := s.View()
-	answer, err := v.Answer(q, nil)
+	answer, err := v.Query(q, nil)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -198,7 +198,7 @@ func TestRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, _ := s.View().Answer(&acl.Tokens{}, nil)
+	answer, _ := s.View().Query(&acl.Tokens{}, nil)
 	shown, removed := tokens(answer.Value)
 	if removed {
 		t.Error("a hidden secret is said to be a removed token")
@@ -238,7 +238,7 @@ func TestWrite(t *testing.T) {
 	s.token("some", `node "mine" { policy = "write" } service "web" { policy = "write" } key_prefix "app/" { policy = "write" } key "app/secret" { policy = "deny" } key_prefix "own/" { policy = "write" } query "of-web" { policy = "write" } query_prefix "my-" { policy = "write" }`)
 	s.token("manager", `acl = "write"`)
 	self := s.View().ACL
-	manager, err := self.Asker("manager", 0, acl.Scope{})
+	manager, err := self.Authorizer("manager", 0, acl.Scope{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ var closedChannel = func() chan struct{} {
 // Follow lets a blocking query notice that its permissions have changed. The channel changed is
 // closed soon after the permissions that apply to q differ from those in v. The caller must call
 // end when it stops waiting. All queries with the same token share one channel.
-func (r *Rights) Follow(v *state.View, token string, q any) (changed <-chan struct{}, end func()) {
+func (r *Enforcer) Follow(v *state.View, token string, q any) (changed <-chan struct{}, end func()) {
 	if e, ok := q.(*prepared.Execute); ok {
 		token = cmp.Or(storedQueryToken(v, e), token)
 	}
@@ -51,7 +51,7 @@ func (r *Rights) Follow(v *state.View, token string, q any) (changed <-chan stru
 }
 
 // Run wakes blocking queries whose permissions have changed, until ctx is done.
-func (r *Rights) Run(ctx context.Context, newest func() *state.View) error {
+func (r *Enforcer) Run(ctx context.Context, newest func() *state.View) error {
 	tick := time.NewTicker(recheckInterval)
 	defer tick.Stop()
 	for {
@@ -65,7 +65,7 @@ func (r *Rights) Run(ctx context.Context, newest func() *state.View) error {
 }
 
 // recheck wakes the blocking queries whose permissions are different in v.
-func (r *Rights) recheck(v *state.View) {
+func (r *Enforcer) recheck(v *state.View) {
 	now := r.Now().UnixNano()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -78,31 +78,31 @@ func (r *Rights) recheck(v *state.View) {
 	}
 }
 
-// Asker resolves a token to its permissions in v.
-func (r *Rights) Asker(v *state.View, token string) (*acl.Asker, error) {
+// Authorizer resolves a token to its permissions in v.
+func (r *Enforcer) Authorizer(v *state.View, token string) (*acl.Authorizer, error) {
 	a, err := r.caller(v, token)
 	if err != nil {
 		return nil, err
 	}
-	return a.Asker, nil
+	return a.Authorizer, nil
 }
 
 // granted returns a filter that fills in the result of an [acl.GrantsQuery].
-func (r *Rights) granted(v *state.View, a *caller, q *acl.GrantsQuery) (filter, error) {
-	of := a.Asker
+func (r *Enforcer) granted(v *state.View, a *caller, q *acl.GrantsQuery) (filter, error) {
+	of := a.Authorizer
 	if q.Accessor != "" && q.Accessor != a.Accessor {
 		if err := a.Check(acl.ACL, "", acl.Read); err != nil {
 			return nil, err
 		}
 		var err error
-		if of, err = v.ACL.AskerOf(q.Accessor, r.Now().UnixNano(), r.Scope); err != nil {
+		if of, err = v.ACL.AuthorizerOf(q.Accessor, r.Now().UnixNano(), r.Scope); err != nil {
 			return nil, &mvcc.Error{Code: mvcc.Unknown, Text: err.Error()}
 		}
 	}
 	return func(any) (any, bool) {
 		granted := of.Granted()
 		if token, _ := v.ACL.Token(&acl.TokenQuery{Accessor: of.Accessor}, nil); token != nil {
-			granted.Since = v.Tell(state.Answer{Changed: token.CreateIndex}).Index
+			granted.Since = v.WithIndex(state.QueryResult{Changed: token.CreateIndex}).Index
 		}
 		return granted, false
 	}, nil

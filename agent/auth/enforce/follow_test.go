@@ -102,8 +102,8 @@ func TestGranted(t *testing.T) {
 			continue
 		}
 		shown, _ := cut(&acl.Granted{})
-		asker, err := shown.(*acl.Granted).Asker()
-		if err != nil || asker.Accessor != some.Accessor || !asker.Decide(acl.Key, "a", acl.Read).Allowed || asker.Decide(acl.Key, `b"/c`, acl.Read).Allowed {
+		authorizer, err := shown.(*acl.Granted).Authorizer()
+		if err != nil || authorizer.Accessor != some.Accessor || !authorizer.Decide(acl.Key, "a", acl.Read).Allowed || authorizer.Decide(acl.Key, `b"/c`, acl.Read).Allowed {
 			text, _ := json.Marshal(shown)
 			t.Errorf("%+v is answered with %s, %v", q, text, err)
 		}

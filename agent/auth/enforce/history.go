@@ -18,12 +18,12 @@ import (
 //
 // The result omits the keys that the caller cannot read now either. It is empty for a caller with
 // acl:write, who could obtain any other token.
-func (r *Rights) missedChanges(v *state.View, a *caller, since uint64) map[string]uint64 {
+func (r *Enforcer) missedChanges(v *state.View, a *caller, since uint64) map[string]uint64 {
 	if a.Decide(acl.ACL, "", acl.Write).Allowed {
 		return nil
 	}
 	// unchanged reports whether the caller already had its present permissions in an earlier view.
-	unchanged := func(then *state.View) bool { return then.ACL.Made(a.Asker) }
+	unchanged := func(then *state.View) bool { return then.ACL.Made(a.Authorizer) }
 	remote := r.Primary != nil && r.Primary.Resolves(v.ACL, string(a.secret))
 	if remote { // this datacenter's history lacks the token
 		unchanged = func(then *state.View) bool { return then.At >= a.UnchangedSince }
@@ -31,7 +31,7 @@ func (r *Rights) missedChanges(v *state.View, a *caller, since uint64) map[strin
 	var (
 		missed  = map[string]uint64{}
 		table   *acl.Table
-		earlier *acl.Asker // the caller's permissions in table; nil if table lacks the token
+		earlier *acl.Authorizer // the caller's permissions in table; nil if table lacks the token
 	)
 	for _, c := range v.Earliest(unchanged).KeyChanges(since) {
 		if !a.key(c.Key) || unchanged(c.View) {
@@ -39,7 +39,7 @@ func (r *Rights) missedChanges(v *state.View, a *caller, since uint64) map[strin
 		}
 		if !remote && table != c.View.ACL && (earlier == nil || !c.View.ACL.Made(earlier)) {
 			table = c.View.ACL
-			earlier, _ = table.Asker(a.secret, r.Now().UnixNano(), r.Scope)
+			earlier, _ = table.Authorizer(a.secret, r.Now().UnixNano(), r.Scope)
 		}
 		if earlier == nil || !earlier.Decide(acl.Key, c.Key, acl.Read).Allowed {
 			missed[c.Key] = c.View.Index
@@ -48,9 +48,9 @@ func (r *Rights) missedChanges(v *state.View, a *caller, since uint64) map[strin
 	return missed
 }
 
-// ConcealPast returns a view from [state.View.Past] without the values that were deleted or
+// ConcealHistory returns a view from [state.View.AsOf] without the values that were deleted or
 // overwritten before the token could read them.
-func (r *Rights) ConcealPast(then *state.View, token string) (*state.View, error) {
+func (r *Enforcer) ConcealHistory(then *state.View, token string) (*state.View, error) {
 	a, err := r.caller(then, token)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func (r *Rights) ConcealPast(then *state.View, token string) (*state.View, error
 
 // keyHistory returns the filter for the history of a key. The filtered history begins with the value
 // that the key had when the caller got access to it.
-func (r *Rights) keyHistory(v *state.View, a *caller, key string) filter {
+func (r *Enforcer) keyHistory(v *state.View, a *caller, key string) filter {
 	authors := unless(a.seesAuthors(), hideKeyAuthors)
 	missed := r.missedChanges(v, a, 0)[key]
 	if missed == 0 {
@@ -85,14 +85,14 @@ func (r *Rights) keyHistory(v *state.View, a *caller, key string) filter {
 
 // checkReplay returns an error if a change stream would replay a change of a key that the caller
 // could not read at the time. The error's code makes the stream start again from the current state.
-func (r *Rights) checkReplay(v *state.View, a *caller, q *health.Changes) error {
-	ofKeys := func(f health.Followed) bool { return f.Kind == health.FollowKey || f.Kind == health.FollowPrefix }
+func (r *Enforcer) checkReplay(v *state.View, a *caller, q *health.Changes) error {
+	ofKeys := func(f health.Watched) bool { return f.Kind == health.WatchKey || f.Kind == health.WatchPrefix }
 	if q.Since == 0 || !slices.ContainsFunc(q.Of, ofKeys) {
 		return nil
 	}
 	for key := range r.missedChanges(v, a, q.Since) {
 		for _, f := range q.Of {
-			if (f.Kind == health.FollowKey && key == f.Name) || (f.Kind == health.FollowPrefix && strings.HasPrefix(key, f.Name)) {
+			if (f.Kind == health.WatchKey && key == f.Name) || (f.Kind == health.WatchPrefix && strings.HasPrefix(key, f.Name)) {
 				return &mvcc.Error{Code: mvcc.Compacted, Text: "a watched key changed before the token could read it"}
 			}
 		}

@@ -42,9 +42,9 @@ func newServerWithHistory(t *testing.T) (*server, uint64) {
 // readAt is like [server.read] for a point-in-time read.
 func (s *server) readAt(token string, index uint64, q any) string {
 	s.t.Helper()
-	then, _, err := s.View().Past(mvcc.Past{Index: index}, s.now)
+	then, _, err := s.View().AsOf(mvcc.PointInTime{Index: index}, s.now)
 	if err == nil {
-		then, err = s.ConcealPast(then, token)
+		then, err = s.ConcealHistory(then, token)
 	}
 	if err != nil {
 		s.t.Fatal(err)
@@ -52,7 +52,7 @@ func (s *server) readAt(token string, index uint64, q any) string {
 	q, f, err := s.Authorize(then, token, q)
 	var value any
 	if err == nil {
-		value, _, err = then.AnswerFiltered(q, f)
+		value, _, err = then.QueryFiltered(q, f)
 	}
 	if err != nil {
 		return err.Error()
@@ -65,7 +65,7 @@ func TestHistoryBeginsWithAccess(t *testing.T) {
 	const old, one, refused = "b2xk", "b25l", "before the token could read it" // the values are in Base64
 	s, index := newServerWithHistory(t)
 	stream := func(kind int, name string, since uint64) any {
-		return &health.Changes{Of: []health.Followed{{Kind: health.FollowNodes}, {Kind: kind, Name: name}}, Since: since}
+		return &health.Changes{Of: []health.Watched{{Kind: health.WatchNodes}, {Kind: kind, Name: name}}, Since: since}
 	}
 	for _, c := range []struct {
 		at     uint64
@@ -88,12 +88,12 @@ func TestHistoryBeginsWithAccess(t *testing.T) {
 		{s.index, &kv.History{Key: "app/overwritten"}, old, fmt.Sprint(`"Oldest":`, index+2)},
 		{s.index, &kv.History{Key: "app/kept"}, "", one},
 		{s.index, &kv.History{Key: "app/kept"}, "", `"Oldest":0`},
-		{s.index, stream(health.FollowPrefix, "app/", index), old, refused},
-		{s.index, stream(health.FollowKey, "app/deleted", index), old, refused},
-		{s.index, stream(health.FollowKey, "app/kept", index), "", one},
-		{s.index, stream(health.FollowPrefix, "app/k", index), "", one},
-		{s.index, stream(health.FollowPrefix, "", index+2), "", one},
-		{s.index, stream(health.FollowPrefix, "", 0), "", "app/kept"},
+		{s.index, stream(health.WatchPrefix, "app/", index), old, refused},
+		{s.index, stream(health.WatchKey, "app/deleted", index), old, refused},
+		{s.index, stream(health.WatchKey, "app/kept", index), "", one},
+		{s.index, stream(health.WatchPrefix, "app/k", index), "", one},
+		{s.index, stream(health.WatchPrefix, "", index+2), "", one},
+		{s.index, stream(health.WatchPrefix, "", 0), "", "app/kept"},
 	} {
 		q, _ := json.Marshal(c.q)
 		for _, token := range []string{"early", "manager"} {
@@ -111,9 +111,9 @@ func TestHistoryBeginsWithAccess(t *testing.T) {
 
 func TestEvictedPastIsRefused(t *testing.T) {
 	s, index := newServerWithHistory(t)
-	then, _, _ := s.View().Past(mvcc.Past{Index: index}, s.now)
+	then, _, _ := s.View().AsOf(mvcc.PointInTime{Index: index}, s.now)
 	s.History().Limit(1)
-	if _, err := s.ConcealPast(then, "new"); mvcc.CodeOf(err) != mvcc.Compacted {
+	if _, err := s.ConcealHistory(then, "new"); mvcc.CodeOf(err) != mvcc.Compacted {
 		t.Errorf("got %v", err)
 	}
 }

@@ -21,16 +21,16 @@ type filter = func(value any) (shown any, removed bool)
 // Authorize checks a query before it is evaluated on v. It returns the query to evaluate in
 // place of q, and a filter that turns that query's result into the caller's result for q. A
 // nil filter means that the caller may read the whole result.
-func (r *Rights) Authorize(v *state.View, token string, q any) (any, filter, error) {
+func (r *Enforcer) Authorize(v *state.View, token string, q any) (any, filter, error) {
 	allowed, f, _, err := r.AuthorizeShared(v, token, q)
 	return allowed, f, err
 }
 
-// AuthorizeShared is like [Rights.Authorize], but also returns a key under which the filtered
+// AuthorizeShared is like [Enforcer.Authorize], but also returns a key under which the filtered
 // result can be cached. Callers with the same visibility get the same filtered result at each
 // index; see [Visibility]. If visibility is empty, there is no filter or its result must not be
 // shared.
-func (r *Rights) AuthorizeShared(v *state.View, token string, q any) (allowed any, f filter, visibility string, err error) {
+func (r *Enforcer) AuthorizeShared(v *state.View, token string, q any) (allowed any, f filter, visibility string, err error) {
 	a, err := r.caller(v, token)
 	if err != nil {
 		return nil, nil, "", err
@@ -48,21 +48,21 @@ func (r *Rights) AuthorizeShared(v *state.View, token string, q any) (allowed an
 // reader authorizes one query of a caller.
 type reader struct {
 	*caller
-	rights *Rights
+	rights *Enforcer
 	view   *state.View
 }
 
-// Read checks the query q like [Rights.Authorize], but returns no replacement query. The caller
+// Read checks the query q like [Enforcer.Authorize], but returns no replacement query. The caller
 // evaluates q unchanged, and applies the returned filter to the result.
 //
 // Prefer Authorize. Its replacement query avoids evaluating the operations in q whose results the
 // token may not read.
-func (r *Rights) Read(v *state.View, token string, q any) (filter, error) {
+func (r *Enforcer) Read(v *state.View, token string, q any) (filter, error) {
 	allowed, f, err := r.Authorize(v, token, q)
 	if err != nil || allowed == q {
 		return f, err
 	}
-	answer, err := v.Answer(allowed, nil)
+	answer, err := v.Query(allowed, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -305,7 +305,7 @@ func (a *caller) preparedList() filter {
 
 // execute returns the filter for the result of a prepared query. The filter uses the permissions of
 // the token that is stored in the query or, if the query has none, those of the caller.
-func (r *Rights) execute(v *state.View, a *caller, e *prepared.Execute) (filter, error) {
+func (r *Enforcer) execute(v *state.View, a *caller, e *prepared.Execute) (filter, error) {
 	if token := storedQueryToken(v, e); token != "" {
 		owner, err := r.caller(v, token)
 		if err != nil {

@@ -93,7 +93,7 @@ func (a *caller) reasonsWithoutAuthors(value any) (any, bool) {
 				r.Drains[j] = drainWithoutAuthor(d)
 			}
 			for j, c := range r.Checks {
-				r.Checks[j].Turned, r.Checks[j].Written = withoutAuthor(c.Turned), withoutAuthor(c.Written)
+				r.Checks[j].StatusChanged, r.Checks[j].Written = withoutAuthor(c.StatusChanged), withoutAuthor(c.Written)
 			}
 			for j := range r.Changes {
 				r.Changes[j].Step.Origin.Accessor = ""

@@ -85,7 +85,7 @@ func command[C any](check func(*writer, *C) error) rule {
 	return rule{op: reflect.TypeFor[*C](), write: func(a *writer, cmd any) error { return check(a, cmd.(*C)) }}
 }
 
-// grantedCommand is like [command], but skips the dry run with which [Rights.Write] tests whether a
+// grantedCommand is like [command], but skips the dry run with which [Enforcer.Write] tests whether a
 // command changes the state. The rule must say why a client cannot fill the log with the command.
 func grantedCommand[C any](check func(*writer, *C) error) rule {
 	return command(func(a *writer, c *C) error {

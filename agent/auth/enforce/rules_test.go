@@ -71,7 +71,7 @@ func TestVisibility(t *testing.T) {
 			Node: catalog.Node{Name: node}, SkipNodeUpdate: true, Service: &catalog.Service{ID: "db-1", Name: "db", Tags: []string{"tag-" + node}},
 		}})
 	}
-	services := []health.Followed{{Kind: health.FollowServices}}
+	services := []health.Watched{{Kind: health.WatchServices}}
 	txn := func(o health.TxnOp) any { return &health.Transaction{Ops: []health.TxnOp{o}} }
 	held := &health.HeldQuery{Targets: []health.HeldTarget{
 		{Node: "open"}, {Node: "open", ID: "db-1"}, {Node: "open", ID: "web-1"}, {Node: "open", ID: "web-1", Service: "web"},
@@ -133,7 +133,7 @@ func TestPermissionCacheIsBoundedInBytes(t *testing.T) {
 	for i := range most + 1 {
 		secret := id(5000 + i)
 		s.apply(&acl.SetToken{Create: true, Token: acl.Token{Accessor: id(9000 + i), Secret: acl.Secret(secret), Grants: acl.Grants{Policies: []acl.Link{{Name: "large"}}}}})
-		if _, err := s.Asker(s.View(), secret); err != nil {
+		if _, err := s.Authorizer(s.View(), secret); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -16,16 +16,16 @@ type Primary interface {
 	Resolves(t *acl.Table, token string) bool
 	// Resolve asks the primary datacenter for the permissions of a token, and may block for a few
 	// seconds. It returns the same pointer for as long as the permissions are unchanged.
-	Resolve(token string) (*acl.Asker, error)
+	Resolve(token string) (*acl.Authorizer, error)
 	// Cached returns the last result of Resolve if it still applies, or nil. It never blocks.
-	Cached(token string) *acl.Asker
+	Cached(token string) *acl.Authorizer
 	// CatchUp returns the newest view. If that view lacks the token, CatchUp first waits briefly
 	// for ACL replication to deliver it.
 	CatchUp(token string) *state.View
 }
 
-// callerInSecondary is [Rights.caller] in a secondary datacenter.
-func (r *Rights) callerInSecondary(v *state.View, token string) (*caller, error) {
+// callerInSecondary is [Enforcer.caller] in a secondary datacenter.
+func (r *Enforcer) callerInSecondary(v *state.View, token string) (*caller, error) {
 	if !r.Primary.Resolves(v.ACL, token) {
 		if a, err := r.storedCaller(v, token); err == nil {
 			return a, nil
@@ -47,7 +47,7 @@ func (r *Rights) callerInSecondary(v *state.View, token string) (*caller, error)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a, ok := r.callers.Get(key)
-	if !ok || a.Asker != found || a.revoked {
+	if !ok || a.Authorizer != found || a.revoked {
 		a = newCaller(found, token)
 		r.callers.Put(key, a, found.Size())
 	}
@@ -56,17 +56,17 @@ func (r *Rights) callerInSecondary(v *state.View, token string) (*caller, error)
 
 // stillValid reports whether the permissions of a caller with blocking queries are unchanged. r.mu
 // must be held.
-func (r *Rights) stillValid(a *caller, v *state.View, now int64) bool {
+func (r *Enforcer) stillValid(a *caller, v *state.View, now int64) bool {
 	token := string(a.secret)
 	if r.Primary != nil && r.Primary.Resolves(v.ACL, token) {
-		return r.Primary.Cached(token) == a.Asker
+		return r.Primary.Cached(token) == a.Authorizer
 	}
 	return a.valid(v, now)
 }
 
-// ZnodesNow is like [Rights.Znodes], but returns an error with code [mvcc.NotReady] instead of
+// ZnodesNow is like [Enforcer.Znodes], but returns an error with code [mvcc.NotReady] instead of
 // waiting for the primary datacenter.
-func (r *Rights) ZnodesNow(v *state.View, token string) (Znodes, error) {
+func (r *Enforcer) ZnodesNow(v *state.View, token string) (Znodes, error) {
 	if r.Primary != nil && r.Primary.Resolves(v.ACL, token) {
 		if a := r.Primary.Cached(token); a != nil {
 			return Znodes{a, token}, nil
@@ -77,11 +77,11 @@ func (r *Rights) ZnodesNow(v *state.View, token string) (Znodes, error) {
 	if err != nil {
 		return Znodes{}, err
 	}
-	return Znodes{a.Asker, token}, nil
+	return Znodes{a.Authorizer, token}, nil
 }
 
 // resolved returns a filter that fills in the result of an [acl.ResolveQuery].
-func (r *Rights) resolved(v *state.View, a *caller, q *acl.ResolveQuery) (filter, error) {
+func (r *Enforcer) resolved(v *state.View, a *caller, q *acl.ResolveQuery) (filter, error) {
 	accessor, code := cmp.Or(q.Accessor, a.Accessor), mvcc.Denied
 	if accessor != a.Accessor {
 		if err := a.Check(acl.ACL, "", acl.Read); err != nil {
@@ -92,7 +92,7 @@ func (r *Rights) resolved(v *state.View, a *caller, q *acl.ResolveQuery) (filter
 	if token, _ := v.ACL.Token(&acl.TokenQuery{Accessor: accessor}, nil); token != nil && token.Local {
 		return nil, &mvcc.Error{Code: code, Text: "ACL not found"}
 	}
-	of, err := v.ACL.AskerOf(accessor, r.Now().UnixNano(), acl.Scope{Datacenter: q.Datacenter})
+	of, err := v.ACL.AuthorizerOf(accessor, r.Now().UnixNano(), acl.Scope{Datacenter: q.Datacenter})
 	if err != nil {
 		return nil, &mvcc.Error{Code: code, Text: err.Error()}
 	}
@@ -105,7 +105,7 @@ func (r *Rights) resolved(v *state.View, a *caller, q *acl.ResolveQuery) (filter
 }
 
 // MayWait reports whether authorizing q may have to wait for the primary datacenter.
-func (r *Rights) MayWait(v *state.View, token string, q any) bool {
+func (r *Enforcer) MayWait(v *state.View, token string, q any) bool {
 	if r.Primary == nil {
 		return false
 	}

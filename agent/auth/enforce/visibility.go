@@ -9,7 +9,7 @@ import (
 
 // Visibility returns a hash of the ACL rules that apply to a token. Tokens with the same rules have
 // the same hash, even if their policies have different names.
-func Visibility(a *acl.Asker) string {
+func Visibility(a *acl.Authorizer) string {
 	granted, sum := a.Granted(), sha256.New()
 	fmt.Fprintln(sum, granted.Open, granted.Management)
 	for _, g := range granted.Grants {

@@ -20,7 +20,7 @@ import (
 // Some commands pass their rule without any write permission, such as the deletion of a row
 // that does not exist. Those enter the log only if they would change the state. Otherwise any
 // client could fill the servers' disks with them.
-func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
+func (r *Enforcer) Write(v *state.View, token string, cmd any) *state.Result {
 	rule := r.rules.ofCommand(cmd)
 	if rule != nil && rule.public {
 		return nil
@@ -50,12 +50,12 @@ func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
 
 // Login verifies a login's credential and returns the command that creates its token. It fails
 // if the credential is invalid or matches no binding rule.
-func (r *Rights) Login(ctx context.Context, v *state.View, login *acl.Login) (*acl.SetToken, error) {
+func (r *Enforcer) Login(ctx context.Context, v *state.View, login *acl.Login) (*acl.SetToken, error) {
 	create, err := v.ACL.Login(ctx, r.Ask, login, r.Now(), r.Datacenter)
 	if err != nil {
 		return nil, err
 	}
-	return create, create.Check()
+	return create, create.Validate()
 }
 
 func refused(err error) *state.Result {
@@ -71,25 +71,25 @@ func refused(err error) *state.Result {
 // writer authorizes one command of a caller.
 type writer struct {
 	*caller
-	rights *Rights
+	rights *Enforcer
 	view   *state.View
 	// granted is set once the command has passed a check for write access. Without it,
-	// [Rights.Write] lets the command enter the log only if a dry run shows that it changes the
+	// [Enforcer.Write] lets the command enter the log only if a dry run shows that it changes the
 	// state.
 	granted bool
 }
 
-// Check calls [acl.Asker.Check], and sets a.granted if it allows write access.
+// Check calls [acl.Authorizer.Check], and sets a.granted if it allows write access.
 func (a *writer) Check(r acl.Resource, name string, want acl.Access) error {
 	return a.record(want, a.caller.Check(r, name, want))
 }
 
-// CheckStored calls [acl.Asker.CheckStored], and sets a.granted if it allows write access.
+// CheckStored calls [acl.Authorizer.CheckStored], and sets a.granted if it allows write access.
 func (a *writer) CheckStored(r acl.Resource, name string, want acl.Access) error {
 	return a.record(want, a.caller.CheckStored(r, name, want))
 }
 
-// CheckBelow calls [acl.Asker.CheckBelow], and sets a.granted if it allows write access.
+// CheckBelow calls [acl.Authorizer.CheckBelow], and sets a.granted if it allows write access.
 func (a *writer) CheckBelow(r acl.Resource, prefix string, want acl.Access) error {
 	return a.record(want, a.caller.CheckBelow(r, prefix, want))
 }
@@ -104,7 +104,7 @@ func (a *writer) record(want acl.Access, err error) error {
 // not rely on the sender to have done so.
 func (a *writer) storePrepared(q *prepared.Query) error {
 	if !q.Named() {
-		return q.Check()
+		return q.Validate()
 	}
 	return a.Check(acl.Query, q.Name, acl.Write)
 }

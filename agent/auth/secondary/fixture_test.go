@@ -27,7 +27,7 @@ func id(n int) string { return fmt.Sprintf("%08d-2222-4333-8444-000000000000", n
 // server is a state machine with ACL enforcement, but without Raft.
 type server struct {
 	machine *state.Machine
-	rights  *enforce.Rights
+	rights  *enforce.Enforcer
 	router  *Router // nil in the primary
 	mu      sync.Mutex
 	index   uint64
@@ -107,7 +107,7 @@ func (p *pair) start(tokens bool, downPolicy string) context.CancelFunc {
 	s.rights = enforce.New(s.rights.Config)
 	c := &Config{
 		Scope: s.rights.Scope, Primary: "dc1", ReplicateTokens: tokens, DownPolicy: downPolicy, TokenTTL: 30 * time.Second,
-		Token: func() string { return p.token.Load().(string) }, Remote: p, Local: s, Rights: s.rights, View: s.machine.View,
+		Token: func() string { return p.token.Load().(string) }, Remote: p, Local: s, Enforcer: s.rights, View: s.machine.View,
 		Propose: func(_ context.Context, cmd any) error { _, err := new(s.log(cmd)).Split(); return err },
 		Now:     time.Now, Logger: slog.New(&p.faults),
 	}
@@ -160,7 +160,7 @@ func (p *pair) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.M
 		if err != nil {
 			return nil, mvcc.Meta{}, err
 		}
-		a, err := v.Answer(q, nil)
+		a, err := v.Query(q, nil)
 		if filter != nil {
 			a.Value, _ = filter(a.Value)
 		}
@@ -187,7 +187,7 @@ func (p *pair) expect(err error, want string) {
 // use authorizes a read of the key "k" in the secondary.
 func (p *pair) use(token, want string) {
 	p.t.Helper()
-	a, err := p.local.rights.Asker(p.local.machine.View(), token)
+	a, err := p.local.rights.Authorizer(p.local.machine.View(), token)
 	if err == nil {
 		err = a.Check(acl.Key, "k", acl.Read)
 	}

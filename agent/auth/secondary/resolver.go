@@ -26,7 +26,7 @@ const downAccessor = "primary-dc-down"
 type Resolver struct {
 	*Config
 	life     context.Context
-	allowAll *acl.Asker
+	allowAll *acl.Authorizer
 	catchUps coalesce.Group[struct{}]
 
 	mu       sync.Mutex
@@ -42,7 +42,7 @@ type tokenKey [sha256.Size]byte
 
 // entry is a token that the primary has resolved.
 type entry struct {
-	asker       *acl.Asker
+	authorizer  *acl.Authorizer
 	resolved    *acl.Resolved
 	requestedAt time.Time
 	version     version
@@ -55,10 +55,10 @@ type version struct{ rules, writes uint64 }
 
 // lookup is a request to the primary, shared by all callers with the same token.
 type lookup struct {
-	started time.Time
-	done    chan struct{}
-	asker   *acl.Asker
-	err     error
+	started    time.Time
+	done       chan struct{}
+	authorizer *acl.Authorizer
+	err        error
 }
 
 // NewResolver returns a Resolver whose requests end with ctx.
@@ -67,7 +67,7 @@ func NewResolver(ctx context.Context, c *Config) *Resolver {
 	// primary is down, and they could not be fetched again.
 	bytes := min(maxCachedBytes, c.Caches.Capacity()/2)
 	r := &Resolver{
-		Config: c, life: ctx, allowAll: &acl.Asker{Accessor: downAccessor, Permissions: acl.Compile(nil, true)},
+		Config: c, life: ctx, allowAll: &acl.Authorizer{Accessor: downAccessor, Permissions: acl.Compile(nil, true)},
 		cached: cache.New[tokenKey, *entry](maxCached, int(bytes)), lookups: map[tokenKey]*lookup{},
 	}
 	r.catchUps.Ask = r.syncWithLeader
@@ -84,7 +84,7 @@ func (r *Resolver) Resolves(t *acl.Table, token string) bool {
 // applies if the primary is unavailable. With extend-cache and async-cache, a token that is not
 // cached is then rejected even if the default policy is allow, because the token may have rules
 // that deny access.
-func (r *Resolver) Resolve(token string) (*acl.Asker, error) {
+func (r *Resolver) Resolve(token string) (*acl.Authorizer, error) {
 	a, err := r.find(token)
 	if err == nil && r.expired(a) {
 		return nil, &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
@@ -92,28 +92,28 @@ func (r *Resolver) Resolve(token string) (*acl.Asker, error) {
 	return a, err
 }
 
-func (r *Resolver) find(token string) (*acl.Asker, error) {
+func (r *Resolver) find(token string) (*acl.Authorizer, error) {
 	old, pending := r.refresh(token)
 	if pending == nil {
-		return old.asker, nil
+		return old.authorizer, nil
 	}
 	extend := old != nil && r.down().ExtendsCache
 	if extend {
 		if r.down().Async || r.recentlyTimedOut() {
-			return old.asker, nil
+			return old.authorizer, nil
 		}
 		select {
 		case <-pending.done:
 		case <-time.After(catchUpTimeout - time.Since(pending.started)):
-			return old.asker, nil
+			return old.authorizer, nil
 		}
 	}
 	<-pending.done
 	switch err := pending.err; {
 	case err == nil || mvcc.CodeOf(err) == mvcc.Denied:
-		return pending.asker, err
+		return pending.authorizer, err
 	case extend:
-		return old.asker, nil
+		return old.authorizer, nil
 	case !unavailable(err):
 		return nil, err
 	case r.down().Allows && r.View().ACL.Source().Cluster != "":
@@ -129,22 +129,22 @@ func (r *Resolver) find(token string) (*acl.Asker, error) {
 // and otherwise nil. It never blocks. It starts a background refresh when the TTL has passed, so
 // callers must call it regularly to keep the entry usable. The pings of a ZooKeeper client do that
 // for its token.
-func (r *Resolver) Cached(token string) *acl.Asker {
+func (r *Resolver) Cached(token string) *acl.Authorizer {
 	e, _ := r.refresh(token)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
-	case e == nil || r.expired(e.asker):
+	case e == nil || r.expired(e.authorizer):
 		return nil
 	case e.failed && r.down().ExtendsCache, !e.failed && time.Since(e.requestedAt) < r.TokenTTL+refreshGrace:
-		return e.asker
+		return e.authorizer
 	}
 	return nil
 }
 
 func (r *Resolver) down() access.DownPolicy { return access.DownPolicyOf(r.DownPolicy) }
 
-func (r *Resolver) expired(a *acl.Asker) bool {
+func (r *Resolver) expired(a *acl.Authorizer) bool {
 	return a.ExpiresAt != 0 && r.Now().UnixNano() >= a.ExpiresAt
 }
 
@@ -174,7 +174,7 @@ func (r *Resolver) refresh(token string) (*entry, *lookup) {
 	go func() {
 		next := &entry{requestedAt: l.started, version: now}
 		l.err = r.fetch(token, old, next)
-		l.asker = next.asker
+		l.authorizer = next.authorizer
 		r.store(key, old, next, l.err)
 		close(l.done)
 	}()
@@ -194,15 +194,15 @@ func (r *Resolver) fetch(token string, old, next *entry) (err error) {
 	case err != nil:
 		return err
 	case old != nil && samePermissions(*old.resolved, *next.resolved):
-		next.asker = old.asker
+		next.authorizer = old.authorizer
 		return nil
 	}
-	if next.asker, err = next.resolved.Asker(r.Open); err != nil {
+	if next.authorizer, err = next.resolved.Authorizer(r.Open); err != nil {
 		return err
 	}
 	// The token has these permissions now, even if the primary reports no time or its clock is ahead.
 	now := r.Now().UnixMilli()
-	next.asker.UnchangedSince = min(cmp.Or(next.resolved.UnchangedSince, now), now)
+	next.authorizer.UnchangedSince = min(cmp.Or(next.resolved.UnchangedSince, now), now)
 	return nil
 }
 
@@ -221,7 +221,7 @@ func (r *Resolver) store(key tokenKey, old, next *entry, err error) {
 	delete(r.lookups, key)
 	switch {
 	case err == nil:
-		r.cached.Put(key, next, 2*next.asker.Size()) // twice, because the rules are also kept as text
+		r.cached.Put(key, next, 2*next.authorizer.Size()) // twice, because the rules are also kept as text
 	case mvcc.CodeOf(err) == mvcc.Denied:
 		r.cached.Delete(key)
 	case old != nil:

@@ -41,7 +41,7 @@ func (r *Router) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	if err == nil {
 		// Resolve the caller's token. If the token is new, this also waits until it is replicated,
 		// so that a request for the token's own details finds it.
-		_, err = r.Rights.Asker(v, o.Token)
+		_, err = r.Enforcer.Authorizer(v, o.Token)
 	}
 	if err != nil || !r.resolvesRemotely(v.ACL) {
 		return nil, meta, err
@@ -92,7 +92,7 @@ func (r *Router) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) *state
 		r.Replicator.sync(ctx)
 		return &state.Result{OK: true}
 	case *acl.ResetReplication:
-		if refusal := r.Rights.Write(v, o.Token, cmd); refusal != nil {
+		if refusal := r.Enforcer.Write(v, o.Token, cmd); refusal != nil {
 			return refusal
 		}
 		return r.reset(ctx)
@@ -101,12 +101,12 @@ func (r *Router) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) *state
 		return r.forward(ctx, v.ACL, o, cmd)
 	}
 	if text := r.unsupported(v.ACL, cmd); text != "" && !Independent(v.ACL) {
-		if refusal := r.Rights.Write(v, o.Token, cmd); refusal != nil {
+		if refusal := r.Enforcer.Write(v, o.Token, cmd); refusal != nil {
 			return refusal
 		}
 		return failure(invalid("%s", text))
 	}
-	if _, ok := cmd.(*acl.SetToken); ok && r.Rights.Write(v, o.Token, cmd) == nil {
+	if _, ok := cmd.(*acl.SetToken); ok && r.Enforcer.Write(v, o.Token, cmd) == nil {
 		if result, _ := v.DryRun(cmd); result.Refused() {
 			r.Replicator.sync(ctx) // the token may link to a policy or role that was just created
 		}

@@ -27,9 +27,9 @@ type Local interface {
 	Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error)
 }
 
-// Rights authorizes requests in this datacenter.
-type Rights interface {
-	Asker(v *state.View, token string) (*acl.Asker, error)
+// Enforcer authorizes requests in this datacenter.
+type Enforcer interface {
+	Authorizer(v *state.View, token string) (*acl.Authorizer, error)
 	Write(v *state.View, token string, cmd any) *state.Result
 }
 
@@ -47,9 +47,9 @@ type Config struct {
 	// Token returns the current replication token.
 	Token func() string
 
-	Remote Remote
-	Local  Local
-	Rights Rights
+	Remote   Remote
+	Local    Local
+	Enforcer Enforcer
 	// Caches is the memory that the agent's caches share. It may be nil.
 	Caches *cache.Pool
 	// View returns the newest view of this server's state.

@@ -43,7 +43,7 @@ func TestGlobalTokens(t *testing.T) {
 		p.use("of-dc1", notFound)
 		p.write("of-dc1", &acl.DeleteToken{Accessor: id(1)}, notFound)
 		p.write("", &acl.Bootstrap{}, textNoBootstrap)
-		if a, err := p.local.rights.Asker(p.local.machine.View(), "root"); err != nil || !a.Management() {
+		if a, err := p.local.rights.Authorizer(p.local.machine.View(), "root"); err != nil || !a.Management() {
 			p.t.Errorf("the management token is not recognized: %v", err)
 		}
 		_, _, err := p.local.router.Read(p.t.Context(), mvcc.ReadOptions{}, &acl.ResolveQuery{})
@@ -314,7 +314,7 @@ func TestHistoryBeginsWithAccess(t *testing.T) {
 			if err != nil {
 				p.t.Fatal(err)
 			}
-			value, _, _ := v.AnswerFiltered(q, filter)
+			value, _, _ := v.QueryFiltered(q, filter)
 			var got []byte
 			for _, s := range value.(*kv.Told).Steps {
 				got = append(got, s.Value...)

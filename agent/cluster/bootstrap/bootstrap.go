@@ -230,8 +230,8 @@ func startingOr(err error) error {
 	return err
 }
 
-// Answer serves another server's bootstrap request.
-func (b *Bootstrapper) Answer(_ context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+// Serve serves another server's bootstrap request.
+func (b *Bootstrapper) Serve(_ context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	r, err := parseRequest(body)
 	if err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
@@ -262,6 +262,6 @@ func (r raft) LastIndex() uint64 { return r.Stats().LastLogIndex }
 // Nonce returns the random identifier of the Raft directory, as long as the server has never been
 // admitted to a cluster.
 func (r raft) Nonce() string {
-	nonce, _ := r.Fresh()
+	nonce, _ := r.Uninitialized()
 	return nonce
 }

@@ -24,9 +24,9 @@ type Config struct {
 	// Full returns an error while the servers are at their memory limit and cannot accept new
 	// instances. Full may be nil.
 	Full func() error
-	// Rights resolves ACL tokens. It is nil if ACLs are disabled.
-	Rights *enforce.Rights
-	Logger *slog.Logger
+	// Enforcer resolves ACL tokens. It is nil if ACLs are disabled.
+	Enforcer *enforce.Enforcer
+	Logger   *slog.Logger
 }
 
 // Run keeps the catalog's copy of each bridge's services up to date, until ctx is done.

@@ -35,7 +35,7 @@ import (
 type server struct {
 	*state.Machine
 	t      testing.TB
-	rights *enforce.Rights
+	rights *enforce.Enforcer
 	broken atomic.Bool // fails the bridge's writes
 
 	mu    sync.Mutex
@@ -76,7 +76,7 @@ func (s *server) must(commands ...any) {
 // lead runs the bridges until the test ends or stop is called.
 func (s *server) lead() (stop func()) {
 	ctx, stop := context.WithCancel(s.t.Context())
-	go Run(ctx, Config{View: s.View, Rights: s.rights, Logger: slog.New(slog.DiscardHandler),
+	go Run(ctx, Config{View: s.View, Enforcer: s.rights, Logger: slog.New(slog.DiscardHandler),
 		Apply: func(_ context.Context, _ mvcc.WriteOptions, cmd any) error {
 			if s.broken.Load() {
 				return errors.New("disk full")

@@ -17,7 +17,7 @@ import (
 type scan struct {
 	bridge.Definition
 	view  *state.View
-	token *acl.Asker // nil if ACLs are disabled
+	token *acl.Authorizer // nil if ACLs are disabled
 
 	instances  []*instance
 	status     bridge.Status

@@ -47,7 +47,7 @@ type worker struct {
 	// if a full scan is due.
 	wanted  *wanted
 	view    *state.View
-	token   *acl.Asker
+	token   *acl.Authorizer
 	scanned time.Time
 	holders map[string]holder
 
@@ -80,8 +80,8 @@ func (k *worker) pass(ctx context.Context, view *state.View, b *bridge.Bridge, w
 	}
 	if k.failing || status.Frozen != "" {
 		next = retryInterval
-	} else if k.Rights != nil {
-		changed, end := k.Rights.Follow(view, string(b.Token), nil)
+	} else if k.Enforcer != nil {
+		changed, end := k.Enforcer.Follow(view, string(b.Token), nil)
 		defer end()
 		w.Add(changed)
 	}
@@ -151,7 +151,7 @@ func (k *worker) storeClaims(ctx context.Context, view *state.View) {
 		case full && stored == nil:
 			complete = false
 		default:
-			c.Set, bytes = append(c.Set, *claim), bytes+state.AnswerSize(claim)
+			c.Set, bytes = append(c.Set, *claim), bytes+state.QueryResultSize(claim)
 			flush(maxBatchBytes)
 		}
 	}
@@ -181,7 +181,7 @@ func (k *worker) openSource(ctx context.Context, d bridge.Definition) {
 // registration that could not be published, a name collision, a znode's ACL, an annotated
 // Kubernetes Service or the bridge's token.
 func (k *worker) refreshWanted(s *scan) {
-	current := k.wanted != nil && k.token == s.token && k.view.Line() == s.view.Line() && time.Since(k.scanned) < resyncInterval
+	current := k.wanted != nil && k.token == s.token && k.view.Epoch() == s.view.Epoch() && time.Since(k.scanned) < resyncInterval
 	if current && k.source.update(s, k.view, k.wanted) {
 		for before, after := range s.view.Catalog.Diff(k.view.Catalog, s.NodeName()) {
 			k.wanted.dirty[cmp.Or(after, before).ID] = true
@@ -198,11 +198,11 @@ func (k *worker) refreshWanted(s *scan) {
 }
 
 // ready returns the bridge's token, or the reason why the bridge must not change the catalog.
-func (k *worker) ready(view *state.View, b *bridge.Bridge, node *catalog.Node) (*acl.Asker, error) {
-	if err := b.CheckNode(node); err != nil || k.Rights == nil {
+func (k *worker) ready(view *state.View, b *bridge.Bridge, node *catalog.Node) (*acl.Authorizer, error) {
+	if err := b.CheckNode(node); err != nil || k.Enforcer == nil {
 		return nil, err
 	}
-	token, err := k.Rights.Asker(view, string(b.Token))
+	token, err := k.Enforcer.Authorizer(view, string(b.Token))
 	if err != nil {
 		return nil, errors.New("its ACL token was deleted or has expired; supply another with: muster bridge set -bridge-token-file")
 	}
@@ -248,7 +248,7 @@ func (k *worker) apply(ctx context.Context, view *state.View, b *bridge.Bridge, 
 func batchLength(list [][]health.TxnOp) int {
 	bytes := 0
 	for i, ops := range list {
-		if bytes += state.AnswerSize(ops); i == maxBatch || (i > 0 && bytes > maxBatchBytes) {
+		if bytes += state.QueryResultSize(ops); i == maxBatch || (i > 0 && bytes > maxBatchBytes) {
 			return i
 		}
 	}

@@ -33,7 +33,7 @@ func TestTokens(t *testing.T) {
 			return func() { cancel(); synctest.Wait() }
 		}
 		may := func(secret acl.Secret) bool {
-			a, err := w.machine.View().ACL.Asker(secret, time.Now().UnixNano(), acl.Scope{})
+			a, err := w.machine.View().ACL.Authorizer(secret, time.Now().UnixNano(), acl.Scope{})
 			return err == nil && a.Decide(acl.ACL, "", acl.Write).Allowed
 		}
 		end := reign()
@@ -45,7 +45,7 @@ func TestTokens(t *testing.T) {
 		if w.took(); !may(root) {
 			t.Error("the management token manages nothing")
 		}
-		own, err := w.machine.View().ACL.Asker(agent, time.Now().UnixNano(), acl.Scope{Datacenter: "dc1"})
+		own, err := w.machine.View().ACL.Authorizer(agent, time.Now().UnixNano(), acl.Scope{Datacenter: "dc1"})
 		if err != nil || !own.Decide(acl.Node, "web-1", acl.Write).Allowed || own.Decide(acl.Node, "web-2", acl.Write).Allowed {
 			t.Errorf("the token of an agent is not for its own node: %v", err)
 		}

@@ -19,7 +19,7 @@ type ServerHealth struct {
 	Status            gossip.Status
 	Version           string
 	Stats             ServerStats
-	Answered          bool // the server reported its Stats in the last round
+	Responded         bool // the server reported its Stats in the last round
 	Leader            bool
 	Voter             bool
 	Healthy           bool
@@ -170,7 +170,7 @@ func (d *Deps) buildReport(ctx context.Context, servers []RaftServer, stats map[
 		m := members[s.ID]
 		h := ServerHealth{ID: s.ID, Name: m.Name, Address: d.Address(s.ID), Status: m.Status, Voter: s.Voter, Leader: s.ID == self, Meta: map[string]string{}}
 		h.Version = versionOf(&m)
-		h.Stats, h.Answered = stats[s.ID]
+		h.Stats, h.Responded = stats[s.ID]
 		h.Reason = whyUnhealthy(&h, mine, config, stuck[s.ID])
 		if d.hasLeft(s.ID, m.Status) {
 			if err := d.mayRemove(ctx, s.ID); err != nil {
@@ -199,13 +199,13 @@ func whyUnhealthy(h *ServerHealth, leader ServerStats, config state.AutopilotCon
 	switch s := h.Stats; {
 	case h.Status != gossip.Alive:
 		return "its gossip status is " + h.Status.String()
-	case !h.Answered:
+	case !h.Responded:
 		return "it does not respond to the leader"
 	case s.Full:
 		// A server with a full disk is reported as unhealthy, but is not removed. It keeps its
 		// vote, but can neither lead nor stand in for a server that fails.
 		return "its disk is full"
-	case h.Voter && s.Fresh != "": // otherwise it would count toward the failure tolerance
+	case h.Voter && s.Uninitialized != "": // otherwise it would count toward the failure tolerance
 		return "it has lost its Raft state, and its vote does not count"
 	case stuck != "":
 		return stuck
@@ -270,7 +270,7 @@ func (d *Deps) isNeededNow(s *ServerHealth, report *Report) bool {
 	select {
 	case <-d.Leaving:
 	default:
-		if s.Stats.Fresh != "" {
+		if s.Stats.Uninitialized != "" {
 			return false
 		}
 	}

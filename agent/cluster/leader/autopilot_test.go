@@ -102,11 +102,11 @@ func (s *servers) admit(_ context.Context, id, nonce string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.admitted = append(s.admitted, id)
-	if s.stats[id].Fresh != nonce {
+	if s.stats[id].Uninitialized != nonce {
 		return errors.New("another nonce")
 	}
 	stats := s.stats[id]
-	stats.Fresh = ""
+	stats.Uninitialized = ""
 	s.stats[id] = stats
 	return nil
 }
@@ -202,7 +202,7 @@ func TestStrangersAreNotAdded(t *testing.T) {
 
 func TestNewServerVotesOnceItIsStable(t *testing.T) {
 	looksAfter(t, 3, state.DefaultAutopilot(), func(w *world, s *servers, p *Autopilot) {
-		s.set(func() { s.stats["s4"] = ServerStats{LastIndex: 10, LastTerm: 3, Fresh: "n"} })
+		s.set(func() { s.stats["s4"] = ServerStats{LastIndex: 10, LastTerm: 3, Uninitialized: "n"} })
 		w.change(append(slices.Clone(w.members), serverMember(4, gossip.Alive))...)
 		if got := s.took(); !slices.Equal(got, []string{"follow s4"}) {
 			t.Fatalf("it was added by %v", got)
@@ -211,7 +211,7 @@ func TestNewServerVotesOnceItIsStable(t *testing.T) {
 		if got := s.took(); len(got) > 0 {
 			t.Errorf("a server that is behind led to %v", got)
 		}
-		s.set(func() { s.stats["s4"] = ServerStats{LastIndex: 990, LastTerm: 3, Fresh: "n"} })
+		s.set(func() { s.stats["s4"] = ServerStats{LastIndex: 990, LastTerm: 3, Uninitialized: "n"} })
 		time.Sleep(9 * time.Second)
 		if got := s.took(); len(got) > 0 {
 			t.Errorf("before it was stable for long enough: %v", got)
@@ -232,7 +232,7 @@ func TestFormerVoterSkipsStabilizationWhileVotersAreMissing(t *testing.T) {
 		{2, ServerStats{LastIndex: 1000, LastTerm: 3}, true},
 		{3, ServerStats{LastIndex: 1000, LastTerm: 3}, false},
 		{2, ServerStats{LastIndex: 10, LastTerm: 3}, false},
-		{2, ServerStats{LastIndex: 1000, LastTerm: 3, Fresh: "n"}, false},
+		{2, ServerStats{LastIndex: 1000, LastTerm: 3, Uninitialized: "n"}, false},
 	} {
 		looksAfter(t, c.voters, state.DefaultAutopilot(), func(w *world, s *servers, _ *Autopilot) {
 			s.set(func() { s.stats["s4"] = c.stats })
@@ -290,12 +290,12 @@ func TestRemovalsWaitForTheQuorum(t *testing.T) {
 
 func TestWipedVoterLosesItsVoteUntilItHasCaughtUp(t *testing.T) {
 	looksAfter(t, 3, state.DefaultAutopilot(), func(w *world, s *servers, p *Autopilot) {
-		s.set(func() { s.stats["s2"] = ServerStats{LastIndex: 1, LastTerm: 3, Fresh: "n"} })
+		s.set(func() { s.stats["s2"] = ServerStats{LastIndex: 1, LastTerm: 3, Uninitialized: "n"} })
 		time.Sleep(2 * StatsInterval)
 		if got := s.took(); !slices.Equal(got, []string{"demote s2"}) {
 			t.Fatalf("it led to %v", got)
 		}
-		s.set(func() { s.stats["s2"] = ServerStats{LastIndex: 1000, LastTerm: 3, Fresh: "n"} })
+		s.set(func() { s.stats["s2"] = ServerStats{LastIndex: 1000, LastTerm: 3, Uninitialized: "n"} })
 		time.Sleep(15 * time.Second)
 		if got := s.took(); !slices.Equal(got, []string{"vote s2"}) {
 			t.Errorf("it led to %v", got)
@@ -446,23 +446,23 @@ func TestVotersDoNotChangeDuringADispute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// s3 has another state than the leader, and s4 and s5 report none. If Autopilot removed
 		// those two, the leader's state would have a quorum.
-		hashes := map[string]mvcc.Sum{"s1": {Lo: 1}, "s2": {Lo: 1}, "s3": {Lo: 2}}
+		hashes := map[string]mvcc.Hash{"s1": {Lo: 1}, "s2": {Lo: 1}, "s3": {Lo: 2}}
 		s := &servers{voters: map[string]bool{"s1": true, "s2": true, "s3": true, "s4": true, "s5": true, "s6": false}}
 		d := newWorld(t).deps()
 		d.Raft, d.Autopilot, d.Initial = s, &Autopilot{}, state.DefaultAutopilot()
 		d.MayRemove = s.mayRemove
 		d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: hashes["s1"]} }
-		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Sum, error) {
+		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Hash, error) {
 			if hash, ok := hashes[id]; ok {
 				return hash, nil
 			}
-			return mvcc.Sum{}, errors.New("no response")
+			return mvcc.Hash{}, errors.New("no response")
 		}
 		report := &Report{}
 		for _, server := range s.Servers() {
 			h := ServerHealth{ID: server.ID, Voter: server.Voter, Status: gossip.Failed}
 			if _, up := hashes[server.ID]; up || !server.Voter {
-				h.Status, h.Answered, h.Healthy = gossip.Alive, true, true
+				h.Status, h.Responded, h.Healthy = gossip.Alive, true, true
 			}
 			report.Servers = append(report.Servers, h)
 		}

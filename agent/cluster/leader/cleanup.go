@@ -21,7 +21,7 @@ func (d *Deps) cleanUp(ctx context.Context, report *Report, inDispute func() boo
 	for _, s := range report.Servers {
 		gone := (s.Status == gossip.None && (d.Autopilot.hasMet(s.ID) || d.pastOrphanGrace())) || s.Status == gossip.Left
 		switch {
-		case s.Leader || s.Answered || (!gone && s.Status != gossip.Failed):
+		case s.Leader || s.Responded || (!gone && s.Status != gossip.Failed):
 		case !s.Voter:
 			d.remove(ctx, &s)
 		case gone: // remove these first: a failed member may still return

@@ -37,7 +37,7 @@ func TestCleanupLimits(t *testing.T) {
 				w.members = append(w.members, m)
 				if kind != 'o' {
 					raft.voters[m.ID] = true
-					report.Servers = append(report.Servers, ServerHealth{ID: m.ID, Voter: true, Leader: i == 0, Status: m.Status, Answered: kind != 'f'})
+					report.Servers = append(report.Servers, ServerHealth{ID: m.ID, Voter: true, Leader: i == 0, Status: m.Status, Responded: kind != 'f'})
 				}
 			}
 			d, polled := w.deps(), false

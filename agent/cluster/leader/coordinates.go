@@ -61,7 +61,7 @@ func (d *Deps) applyCoordinates(ctx context.Context, moved []catalog.Coordinate)
 func (d *Deps) movedBy(least float64) []catalog.Coordinate {
 	view := d.View().Catalog
 	return slices.DeleteFunc(d.Coordinates(), func(c catalog.Coordinate) bool {
-		if c.Vec == [catalog.Dimensions]float64{} || (&catalog.SetCoordinates{Coordinates: []catalog.Coordinate{c}}).Check() != nil {
+		if c.Vec == [catalog.Dimensions]float64{} || (&catalog.SetCoordinates{Coordinates: []catalog.Coordinate{c}}).Validate() != nil {
 			return true
 		}
 		if n, _ := view.Node(&catalog.NodeQuery{Name: c.Node}, nil); n == nil {

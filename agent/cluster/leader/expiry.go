@@ -40,7 +40,7 @@ type Sessions struct{ deadlines deadline.Tracker[string] }
 
 // Renew resets the TTL of a session. It returns false if the session is already expiring.
 func (s *Sessions) Renew(of *session.Session) bool {
-	return of.Life() == 0 || s.deadlines.Renew(of.ID, sessionTTLs*of.Life())
+	return of.Duration() == 0 || s.deadlines.Renew(of.ID, sessionTTLs*of.Duration())
 }
 
 // Active returns the number of sessions that have a TTL, while this server is the leader.
@@ -55,7 +55,7 @@ func (d *Deps) expireSessions(ctx context.Context) {
 		return func(yield func(string, time.Duration) bool) {
 			all, _ := v.Sessions.List(&session.List{}, w)
 			for _, s := range all {
-				if ttl := s.Life(); ttl > 0 && !yield(s.ID, sessionTTLs*ttl) {
+				if ttl := s.Duration(); ttl > 0 && !yield(s.ID, sessionTTLs*ttl) {
 					return
 				}
 			}
@@ -67,13 +67,13 @@ func (d *Deps) expireSessions(ctx context.Context) {
 }
 
 // expireKeys deletes the KV entries whose TTL has passed. Writing a key again gives it a new
-// [kv.Life], which restarts its TTL.
+// [kv.TTLPeriod], which restarts its TTL.
 func (d *Deps) expireKeys(ctx context.Context) {
-	expire(ctx, d, new(deadline.Tracker[kv.Life]), "keys", func(v *state.View, w *mvcc.Watch) iter.Seq2[kv.Life, time.Duration] {
-		return func(yield func(kv.Life, time.Duration) bool) {
-			v.KV.Mortal().Prefix("", w)(func(key string, e *kv.Entry) bool { return yield(kv.Life{Key: key, Born: e.Born}, e.Life) })
+	expire(ctx, d, new(deadline.Tracker[kv.TTLPeriod]), "keys", func(v *state.View, w *mvcc.Watch) iter.Seq2[kv.TTLPeriod, time.Duration] {
+		return func(yield func(kv.TTLPeriod, time.Duration) bool) {
+			v.KV.WithTTL().Prefix("", w)(func(key string, e *kv.Entry) bool { return yield(kv.TTLPeriod{Key: key, TTLIndex: e.TTLIndex}, e.TTL) })
 		}
-	}, func(lives []kv.Life) error { return d.Apply(ctx, &kv.Expire{Lives: lives}) })
+	}, func(lives []kv.TTLPeriod) error { return d.Apply(ctx, &kv.Expire{Lives: lives}) })
 }
 
 // expireDelays ends lock delays, which keep a key from being locked just after its holder's session

@@ -19,7 +19,7 @@ func (d *Deps) writeHashes(ctx context.Context) {
 	}
 	tick := time.NewTicker(HashInterval)
 	defer tick.Stop()
-	var last mvcc.Sum
+	var last mvcc.Hash
 	for {
 		select {
 		case <-ctx.Done():
@@ -57,7 +57,7 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 		mu      sync.Mutex
 		asking  sync.WaitGroup
 		servers = d.Raft.Servers()
-		hashes  = map[string]mvcc.Sum{}
+		hashes  = map[string]mvcc.Hash{}
 	)
 	for _, s := range servers {
 		asking.Go(func() {
@@ -98,8 +98,8 @@ func (d *Deps) inDispute(ctx context.Context) bool {
 }
 
 // prevailing returns the hash that a quorum of voters has, if there is one.
-func prevailing(servers []RaftServer, hashes map[string]mvcc.Sum) (hash mvcc.Sum, decided bool) {
-	votes, voters := map[mvcc.Sum]int{}, 0
+func prevailing(servers []RaftServer, hashes map[string]mvcc.Hash) (hash mvcc.Hash, decided bool) {
+	votes, voters := map[mvcc.Hash]int{}, 0
 	for _, s := range servers {
 		if !s.Voter {
 			continue

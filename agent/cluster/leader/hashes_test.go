@@ -20,12 +20,12 @@ func TestPrevailingHash(t *testing.T) {
 		"ab": 0, "abc": 0, "abbcd": 0, "ab?": 0, "a??": 0, "aabb?": 0, "a??B": 0,
 	} {
 		var servers []RaftServer
-		responses := map[string]mvcc.Sum{}
+		responses := map[string]mvcc.Hash{}
 		for i, h := range []byte(hashes) {
 			id := string(rune('1' + i))
 			servers = append(servers, RaftServer{ID: id, Voter: h != 'B'})
 			if h != '?' {
-				responses[id] = mvcc.Sum{Lo: uint64(h | 0x20)}
+				responses[id] = mvcc.Hash{Lo: uint64(h | 0x20)}
 			}
 		}
 		if got, decided := prevailing(servers, responses); decided != (want != 0) || decided && got.Lo != uint64(want) {
@@ -40,13 +40,13 @@ func TestUnchangedHashIsLoggedOnlyAfterDissent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var diverged atomic.Bool
 		var logged atomic.Int64
-		common := mvcc.Sum{Lo: 1}
+		common := mvcc.Hash{Lo: 1}
 		d := newWorld(t).deps()
 		d.Raft = &servers{voters: map[string]bool{"s1": true, "s2": true, "s3": true}}
 		d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: common} }
-		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Sum, error) {
+		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Hash, error) {
 			if id == "s3" && diverged.Load() {
-				return mvcc.Sum{Lo: 2}, nil
+				return mvcc.Hash{Lo: 2}, nil
 			}
 			return common, nil
 		}
@@ -82,7 +82,7 @@ func TestHashIsLoggedOnceNothingPreventsIt(t *testing.T) {
 			if round() == diverged {
 				return nil
 			}
-			return &state.CheckHash{Hash: mvcc.Sum{Lo: 1}}
+			return &state.CheckHash{Hash: mvcc.Hash{Lo: 1}}
 		}
 		d.Apply = func(context.Context, any) error {
 			if round() == writeFails {
@@ -102,7 +102,7 @@ func TestHashIsLoggedOnceNothingPreventsIt(t *testing.T) {
 func TestDisputeLastsUntilAQuorumAgrees(t *testing.T) {
 	d := newWorld(t).deps()
 	d.Raft, d.Autopilot = &servers{voters: map[string]bool{"0": true, "1": true, "2": true}}, &Autopilot{}
-	d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: mvcc.Sum{Lo: 'a'}} }
+	d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: mvcc.Hash{Lo: 'a'}} }
 	for i, poll := range []struct {
 		hashes string // as in TestPrevailingHash
 		want   bool
@@ -114,11 +114,11 @@ func TestDisputeLastsUntilAQuorumAgrees(t *testing.T) {
 		{"aba", true}, // until the server has repaired its state
 		{"aaa", false},
 	} {
-		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Sum, error) {
+		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Hash, error) {
 			if hash := poll.hashes[id[0]-'0']; hash != '?' {
-				return mvcc.Sum{Lo: uint64(hash)}, nil
+				return mvcc.Hash{Lo: uint64(hash)}, nil
 			}
-			return mvcc.Sum{}, errors.New("no response")
+			return mvcc.Hash{}, errors.New("no response")
 		}
 		if got := d.inDispute(t.Context()); got != poll.want {
 			t.Errorf("poll %d, %s: got %t", i, poll.hashes, got)

@@ -116,7 +116,7 @@ type Deps struct {
 	Acknowledged func() map[string]uint64
 	// HashAt returns a server's state hash at a Raft index. If it is nil, the leader's own hash is
 	// taken as correct.
-	HashAt func(ctx context.Context, id string, index uint64) (mvcc.Sum, error)
+	HashAt func(ctx context.Context, id string, index uint64) (mvcc.Hash, error)
 	// Autopilot holds the latest report on the health of the servers.
 	Autopilot *Autopilot
 	// Leaving is closed once this server is about to leave the cluster. It may be nil.
@@ -125,7 +125,7 @@ type Deps struct {
 	// Autopilot configuration is stored in the replicated state.
 	Initial state.AutopilotConfig
 	// Stats fetches a server's status. Admit tells a server that started without Raft state that it
-	// has caught up, and may vote. nonce is that server's [ServerStats.Fresh].
+	// has caught up, and may vote. nonce is that server's [ServerStats.Uninitialized].
 	Stats func(ctx context.Context, id string) (ServerStats, error)
 	Admit func(ctx context.Context, id, nonce string) error
 	// MayAdd returns an error if a server that has joined the pool must not be added to the Raft
@@ -144,9 +144,9 @@ type Deps struct {
 	ForceLeave func(ctx context.Context, name string) error
 	// Pruned reports whether a server was forced to leave and is no longer listed. It may be nil.
 	Pruned func(id string) bool
-	// TellForgotten tells the named members that the catalog had lost their nodes, so that their
+	// AnnounceForgotten tells the named members that the catalog had lost their nodes, so that their
 	// agents register their services and checks again. It may be nil.
-	TellForgotten func(names []string) error
+	AnnounceForgotten func(names []string) error
 	// Check returns the command that makes other servers compare their state hash with this
 	// server's. It returns nil while this server's state is known to have diverged.
 	Check func() *state.CheckHash
@@ -200,7 +200,7 @@ func (d *Deps) pastOrphanGrace() bool { return time.Since(d.began) >= OrphanGrac
 
 // Run runs all leader tasks until ctx is canceled, and returns once they have stopped.
 func Run(ctx context.Context, d Deps) error {
-	d.began, d.epoch = time.Now(), d.View().Line()
+	d.began, d.epoch = time.Now(), d.View().Epoch()
 	d.seen = map[string]bool{}
 	var tasks sync.WaitGroup
 	tasks.Go(func() { d.reconcileMembers(ctx) })

@@ -113,7 +113,7 @@ func (w *world) deps() Deps {
 	return Deps{
 		Pool: w, Self: w.node1, View: w.machine.View, Apply: w.apply,
 		Now: time.Now, Logger: slog.New(slog.DiscardHandler),
-		TellForgotten: func(names []string) error {
+		AnnounceForgotten: func(names []string) error {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.told = append(w.told, names...)

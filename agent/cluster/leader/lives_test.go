@@ -12,7 +12,7 @@ import (
 // key expires early, or as much as two seconds late.
 func TestKeysLiveAsLongAsTheyWereGiven(t *testing.T) {
 	write := func(key, value string, life time.Duration) any {
-		return &kv.Write{Life: life, Op: kv.TxnOp{Verb: kv.VerbSet, Key: key, Value: []byte(value)}}
+		return &kv.Write{TTL: life, Op: kv.TxnOp{Verb: kv.VerbSet, Key: key, Value: []byte(value)}}
 	}
 	const life = 10 * time.Second
 	for _, c := range []struct {
@@ -60,7 +60,7 @@ func TestKeysLiveAsLongAsTheyWereGiven(t *testing.T) {
 // that has been written again.
 func TestAKeyThatWasWrittenMeanwhileStays(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
-		again := &kv.Write{Life: time.Minute, Op: kv.TxnOp{Verb: kv.VerbSet, Key: "a"}}
+		again := &kv.Write{TTL: time.Minute, Op: kv.TxnOp{Verb: kv.VerbSet, Key: "a"}}
 		w.do(again)
 		w.failWith(errors.New("no quorum"))
 		time.Sleep(time.Minute + 2*time.Second)

@@ -18,8 +18,8 @@ import (
 func (d *Deps) removeOrphans(ctx context.Context, members map[string]bool) error {
 	var errs []error
 	view := d.View()
-	if view.Line() != d.epoch {
-		d.epoch, d.restoredAt = view.Line(), time.Now()
+	if view.Epoch() != d.epoch {
+		d.epoch, d.restoredAt = view.Epoch(), time.Now()
 	}
 	// After a restore or a recovery, keep the node of a missing agent for OrphanGrace, even if this
 	// leader has seen the agent before. The new servers drop a client agent from the pool until it

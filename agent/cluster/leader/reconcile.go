@@ -118,8 +118,8 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 		}
 		errs = append(errs, u.err)
 	}
-	if len(forgotten) > 0 && d.TellForgotten != nil {
-		errs = append(errs, d.TellForgotten(forgotten))
+	if len(forgotten) > 0 && d.AnnounceForgotten != nil {
+		errs = append(errs, d.AnnounceForgotten(forgotten))
 	}
 	errs = append(errs, d.removeOrphans(ctx, members))
 	back := make(chan []memberUpdate, 1)

@@ -161,10 +161,10 @@ type ServerStats struct {
 	// LastContact is the time since the server last heard from the leader. It is zero on the
 	// leader.
 	LastContact time.Duration
-	// Fresh is a nonce if the server started without Raft state, because it is new or has lost its
+	// Uninitialized is a nonce if the server started without Raft state, because it is new or has lost its
 	// data. Otherwise it is empty. Such a server votes in no election until the leader passes the
 	// nonce to [Deps].Admit.
-	Fresh string
+	Uninitialized string `json:"Fresh"`
 	// Full is true if the server's disk has no free space for writes.
 	Full bool
 	// Applied is the index of the last entry that the server's state machine has applied. Earlier
@@ -183,7 +183,7 @@ type ServerStats struct {
 // once they have caught up.
 func (d *Deps) demoteFresh(ctx context.Context, servers []RaftServer, stats map[string]ServerStats) {
 	for _, s := range servers {
-		if got, ok := stats[s.ID]; !ok || got.Fresh == "" || !s.Voter {
+		if got, ok := stats[s.ID]; !ok || got.Uninitialized == "" || !s.Voter {
 			continue
 		}
 		d.Logger.Warn("a server rejoined without its Raft state: demoting it to non-voter until it has caught up", "id", s.ID)
@@ -197,8 +197,8 @@ func (d *Deps) demoteFresh(ctx context.Context, servers []RaftServer, stats map[
 // to vote.
 func (d *Deps) promote(ctx context.Context, id string, stats ServerStats) error {
 	return d.withChangeLimit(ctx, func(ctx context.Context) error {
-		if stats.Fresh != "" {
-			if err := d.Admit(ctx, id, stats.Fresh); err != nil {
+		if stats.Uninitialized != "" {
+			if err := d.Admit(ctx, id, stats.Uninitialized); err != nil {
 				return fmt.Errorf("cannot admit server %s: %w", id, err)
 			}
 		}

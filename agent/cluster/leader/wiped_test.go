@@ -11,7 +11,7 @@ import (
 // stop a second server, and lose the quorum.
 func TestWipedVoterIsUnhealthy(t *testing.T) {
 	for _, voter := range []bool{true, false} {
-		h := &ServerHealth{Status: gossip.Alive, Answered: true, Voter: voter, Stats: ServerStats{Fresh: "nonce"}}
+		h := &ServerHealth{Status: gossip.Alive, Responded: true, Voter: voter, Stats: ServerStats{Uninitialized: "nonce"}}
 		if reason := whyUnhealthy(h, ServerStats{}, state.AutopilotConfig{}, ""); (reason != "") != voter {
 			t.Errorf("voter %t: got %q", voter, reason)
 		}

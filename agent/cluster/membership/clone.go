@@ -114,9 +114,9 @@ func (c *CloneCheck) Run(ctx context.Context, resumed func()) error {
 	return nil
 }
 
-// Answer serves the RPC FindOriginal. When it first finds an agent's original, it makes that
+// Serve serves the RPC FindOriginal. When it first finds an agent's original, it makes that
 // original sync, because the clone may have written to the catalog while the original was frozen.
-func (c *CloneCheck) Answer(_ context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (c *CloneCheck) Serve(_ context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var r originalRequest
 	if err := json.Unmarshal(body, &r); err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the request for an agent's original: " + err.Error()}

@@ -42,7 +42,7 @@ func TestCloneCheck(t *testing.T) {
 			if calls.Add(1); outage.Load() {
 				return nil, errors.New("no server")
 			}
-			err = server.Answer(ctx, nil, request, func(r rpc.Reply) error {
+			err = server.Serve(ctx, nil, request, func(r rpc.Reply) error {
 				body = r.Body
 				return nil
 			})

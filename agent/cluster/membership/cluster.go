@@ -23,7 +23,7 @@ import (
 // PhraseMoved is a stable log phrase. Operators search logs for it, so it must not change.
 const PhraseMoved = "This agent moved to another cluster, whose servers took the place of its own: its services and checks are registered there anew"
 
-// clusterPollInterval is how often [Cluster.Follow] checks which cluster this agent belongs to.
+// clusterPollInterval is how often [Cluster.Watch] checks which cluster this agent belongs to.
 const clusterPollInterval = 500 * time.Millisecond
 
 // In a pool of more than largePool members, a client agent keeps its cluster ID for serverGrace
@@ -59,17 +59,17 @@ type Cluster struct {
 	logger *slog.Logger
 
 	joined   atomic.Pointer[[16]byte]  // a client agent's cluster ID, or the ID in a server's log
-	last     [16]byte                  // the last nonzero cluster ID; used only by Follow
-	first    [16]byte                  // the first nonzero cluster ID; used only by Follow
+	last     [16]byte                  // the last nonzero cluster ID; used only by Watch
+	first    [16]byte                  // the first nonzero cluster ID; used only by Watch
 	moved    atomic.Pointer[time.Time] // time of the last move; nil in the first cluster
 	synced   atomic.Bool               // see AnnounceSync
 	unsynced atomic.Bool               // see AnnounceUnsynced
 
-	// announceLock serializes Tell, and guards announced. It is a channel because it is held during
+	// announceLock serializes Announce, and guards announced. It is a channel because it is held during
 	// network waits, and a goroutine that blocks on a mutex would stop virtual time in tests.
 	announceLock chan struct{}
 	announced    announcement
-	due          chan struct{} // signaled by TellSoon
+	due          chan struct{} // signaled by AnnounceSoon
 
 	replaced chan struct{} // signaled when an event calls for an anti-entropy sync
 	// successor receives the gossip address of a server whose cluster was recovered from this one,
@@ -111,7 +111,7 @@ func (c *Cluster) Resume(node *consensus.Node) {
 	if c.ID() == [16]byte{} {
 		c.joined.Store(new([16]byte(state.StoredCluster(node.ReplayAll))))
 	}
-	c.Tell()
+	c.Announce()
 }
 
 // predecessor returns the ID of the cluster from which this cluster was recovered; see
@@ -127,9 +127,9 @@ func (c *Cluster) predecessor() string {
 // unknown.
 func (c *Cluster) Text() string { return clusterText(c.ID()) }
 
-// Follow tracks which cluster this agent belongs to, and announces each change to the other
+// Watch tracks which cluster this agent belongs to, and announces each change to the other
 // members, until ctx is canceled.
-func (c *Cluster) Follow(ctx context.Context, r Registry) error {
+func (c *Cluster) Watch(ctx context.Context, r Registry) error {
 	changed, cancel := c.pool.Subscribe()
 	defer cancel()
 	look := time.NewTicker(clusterPollInterval)
@@ -138,7 +138,7 @@ func (c *Cluster) Follow(ctx context.Context, r Registry) error {
 		if c.view == nil {
 			c.chooseCluster(r)
 		}
-		c.Tell()
+		c.Announce()
 		select {
 		case <-ctx.Done():
 			return nil
@@ -206,9 +206,9 @@ func withinServerGrace(server *gossip.Member, poolSize int) bool {
 	return server.Status == gossip.Failed && poolSize > largePool && time.Since(server.Since) < serverGrace
 }
 
-// Tell updates this agent's gossip tags with its current cluster ID and sync status, if they have
+// Announce updates this agent's gossip tags with its current cluster ID and sync status, if they have
 // changed.
-func (c *Cluster) Tell() {
+func (c *Cluster) Announce() {
 	c.announceLock <- struct{}{}
 	defer func() { <-c.announceLock }()
 	next := announcement{c.Text(), c.predecessor(), c.synced.Load(), c.unsynced.Load()}
@@ -222,9 +222,9 @@ func (c *Cluster) Tell() {
 	c.announced = next
 }
 
-// TellSoon has the goroutine of [Cluster.Follow] update this agent's gossip tags with
-// [Cluster.Tell], and returns without waiting.
-func (c *Cluster) TellSoon() {
+// AnnounceSoon has the goroutine of [Cluster.Watch] update this agent's gossip tags with
+// [Cluster.Announce], and returns without waiting.
+func (c *Cluster) AnnounceSoon() {
 	select {
 	case c.due <- struct{}{}:
 	default:
@@ -236,14 +236,14 @@ func (c *Cluster) TellSoon() {
 func (c *Cluster) AnnounceSync() {
 	c.synced.Store(true)
 	c.unsynced.Store(false)
-	c.TellSoon()
+	c.AnnounceSoon()
 }
 
 // AnnounceUnsynced adds [gossip.UnsyncedTag] to this agent's tags again, in the background. The tag
 // says that the catalog may hold outdated results of this agent's checks.
 func (c *Cluster) AnnounceUnsynced() {
 	c.unsynced.Store(true)
-	c.TellSoon()
+	c.AnnounceSoon()
 }
 
 // announcement holds the tags that describe an agent's cluster, and whether the agent has synced with it.

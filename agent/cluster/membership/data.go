@@ -64,7 +64,7 @@ func (i *Inspector) OwnData() ServerStats {
 
 // DataOutside returns the status of a server of another cluster, including the summary of its data.
 // The summary is missing if that server has another gossip key.
-func (i *Inspector) DataOutside(ctx context.Context, r gossip.Relative) (ServerStats, error) {
+func (i *Inspector) DataOutside(ctx context.Context, r gossip.ForeignServer) (ServerStats, error) {
 	if stats, err := i.fetchOutside(ctx, r, []byte(dataRequest)); err == nil {
 		return stats, nil
 	}
@@ -72,11 +72,11 @@ func (i *Inspector) DataOutside(ctx context.Context, r gossip.Relative) (ServerS
 }
 
 // StatusOutside returns the status of a server of another cluster.
-func (i *Inspector) StatusOutside(ctx context.Context, r gossip.Relative) (ServerStats, error) {
+func (i *Inspector) StatusOutside(ctx context.Context, r gossip.ForeignServer) (ServerStats, error) {
 	return i.fetchOutside(ctx, r, nil)
 }
 
-func (i *Inspector) fetchOutside(ctx context.Context, r gossip.Relative, request []byte) (out ServerStats, err error) {
+func (i *Inspector) fetchOutside(ctx context.Context, r gossip.ForeignServer, request []byte) (out ServerStats, err error) {
 	body, err := i.CallOutside(ctx, r.ID, r.ServerAddress, method.Stats.Request(request))
 	if err == nil {
 		err = json.Unmarshal(body, &out)

@@ -140,7 +140,7 @@ func (j *Joiner) Join(ctx context.Context, address string, wan bool) error {
 // moment later.
 func (j *Joiner) join(ctx context.Context, address string) error {
 	j.Inspector.awaitCluster(ctx)
-	j.Inspector.Members.Cluster.Tell()
+	j.Inspector.Members.Cluster.Announce()
 	began := time.Now()
 	join := func() error {
 		_, err := j.Inspector.Members.JoinAnyHistory(ctx, []string{address})

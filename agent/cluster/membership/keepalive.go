@@ -51,9 +51,9 @@ func (k *Keepalive) Renew() {
 	}
 }
 
-// Answer serves another agent's keepalive call, and blocks until the call ends. It then checks
+// Serve serves another agent's keepalive call, and blocks until the call ends. It then checks
 // whether that agent has crashed, unless this server is stopping.
-func (k *Keepalive) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) (err error) {
+func (k *Keepalive) Serve(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) (err error) {
 	sendBody := func(reply []byte) error { return send(rpc.Reply{More: true, Body: reply}) }
 	if len(body) == 0 {
 		err = sendBody(nil)
@@ -161,7 +161,7 @@ func (k *Keepalive) holdCall(ctx context.Context, id string) {
 	answered := false
 	request, receive := []byte(nil), func([]byte) error { return nil }
 	if k.Witness != nil {
-		request, receive = k.Witness.Follow(ctx)
+		request, receive = k.Witness.Watch(ctx)
 	}
 	err := k.Calls.Query(ctx, id, &rpc.QueryRequest{From: k.Members.ID, Query: method.Keepalive.Request(request)}, func(r rpc.Reply) error {
 		if !answered {

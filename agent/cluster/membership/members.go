@@ -89,21 +89,21 @@ func (m *Members) ServerAddress(id string) string {
 	return address
 }
 
-// Follow watches the servers in the gossip pool until ctx is canceled. After each change, it calls
+// Watch watches the servers in the gossip pool until ctx is canceled. After each change, it calls
 // met for every other server. It also calls gone for every server that has failed or left, so that
 // requests to that server can move to another one.
 //
-// When a server appears or returns, Follow asks r for an anti-entropy sync, because the servers may
+// When a server appears or returns, Watch asks r for an anti-entropy sync, because the servers may
 // have considered this agent gone and removed its node. It also does so when a server's protocol
 // version changes, because a registration may have been waiting for that server's upgrade.
-func (m *Members) Follow(ctx context.Context, r Registry, gone, met func(id string)) error {
+func (m *Members) Watch(ctx context.Context, r Registry, gone, met func(id string)) error {
 	changed, cancel := m.Subscribe()
 	defer cancel()
 	type process struct{ id, version string }
 	alive := map[string]process{} // the live servers, by name
 	places := 0
 	for {
-		if n := m.Places(); n != places {
+		if n := m.Renames(); n != places {
 			// This node was renamed. Ask for an anti-entropy sync, because the leader may have
 			// registered the node under its former name in the meantime.
 			places = n

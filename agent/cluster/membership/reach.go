@@ -15,9 +15,9 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// AnswerReach serves the leader's request to ping a list of members. It replies with the names of
+// ServeReach serves the leader's request to ping a list of members. It replies with the names of
 // the members that respond.
-func (i *Inspector) AnswerReach(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (i *Inspector) ServeReach(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var names []string
 	if err := json.Unmarshal(body, &names); err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot read the names of the members to ping: " + err.Error()}

@@ -7,17 +7,17 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
-// TellSuccessor broadcasts the address of r, a server of a cluster that was recovered from this one
+// AnnounceSuccessor broadcasts the address of r, a server of a cluster that was recovered from this one
 // and supersedes it. Each of this cluster's servers then contacts r, and decides for itself whether
 // to stop.
-func (c *Cluster) TellSuccessor(r gossip.Relative) {
+func (c *Cluster) AnnounceSuccessor(r gossip.ForeignServer) {
 	if err := c.pool.Broadcast(eventSuccessor, []byte(r.Address.String())); err != nil {
 		c.logger.Warn("cannot notify the other servers of the recovery", "error", err)
 	}
 }
 
 // queueSuccessor handles a gossip event with the address of a server whose cluster was recovered
-// from this one. It passes the address to [Joiner.WatchRelatives]. Client agents ignore the event.
+// from this one. It passes the address to [Joiner.WatchForeignServers]. Client agents ignore the event.
 func (c *Cluster) queueSuccessor(payload []byte) {
 	if at, err := netip.ParseAddrPort(string(payload)); err == nil && c.view != nil {
 		select {
@@ -27,9 +27,9 @@ func (c *Cluster) queueSuccessor(payload []byte) {
 	}
 }
 
-// WatchRelatives contacts the servers of clusters that were recovered from this one, when another
-// server reports them with [Cluster.TellSuccessor]. It runs on a server until ctx is canceled.
-func (j *Joiner) WatchRelatives(ctx context.Context) error {
+// WatchForeignServers contacts the servers of clusters that were recovered from this one, when another
+// server reports them with [Cluster.AnnounceSuccessor]. It runs on a server until ctx is canceled.
+func (j *Joiner) WatchForeignServers(ctx context.Context) error {
 	members := j.Inspector.Members
 	for {
 		select {
@@ -37,7 +37,7 @@ func (j *Joiner) WatchRelatives(ctx context.Context) error {
 			return nil
 		case at := <-members.Cluster.successor:
 			// This join is expected to be rejected, because the other server belongs to another
-			// cluster. Its purpose is that the pool records that server as a [gossip.Relative].
+			// cluster. Its purpose is that the pool records that server as a [gossip.ForeignServer].
 			_, _ = members.Join(ctx, []string{at.String()})
 		}
 	}

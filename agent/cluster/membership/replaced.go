@@ -27,16 +27,16 @@ const (
 // it, one event addresses all agents.
 const maxForgotten = 8
 
-// TellReplaced asks all agents to run an anti-entropy sync, because a restore has replaced the
+// AnnounceReplaced asks all agents to run an anti-entropy sync, because a restore has replaced the
 // catalog.
-func (c *Cluster) TellReplaced() error {
+func (c *Cluster) AnnounceReplaced() error {
 	own := c.ID()
 	return c.pool.Broadcast(eventReplaced, own[:])
 }
 
-// TellForgotten asks the agents of the named members to run an anti-entropy sync, because the
+// AnnounceForgotten asks the agents of the named members to run an anti-entropy sync, because the
 // catalog had lost their nodes, or has the data of their clones.
-func (c *Cluster) TellForgotten(names []string) error {
+func (c *Cluster) AnnounceForgotten(names []string) error {
 	if len(names) > maxForgotten {
 		return c.pool.Broadcast(eventForgotten, nil)
 	}
@@ -74,11 +74,11 @@ func (c *Cluster) Hear(kind byte, payload []byte) {
 	}
 }
 
-// FollowReplaced asks r for an anti-entropy sync whenever the catalog was replaced or has lost this
+// WatchReplaced asks r for an anti-entropy sync whenever the catalog was replaced or has lost this
 // agent's node, until ctx is canceled. A client agent learns that from gossip events. A server also
 // watches its own state, so it notices a restore even if the server that performed the restore
 // crashed before it sent the event.
-func (c *Cluster) FollowReplaced(ctx context.Context, r Registry) error {
+func (c *Cluster) WatchReplaced(ctx context.Context, r Registry) error {
 	gone := c.stateReplaced()
 	for {
 		select {

@@ -36,7 +36,7 @@ type ServerStats struct {
 	Cluster string `json:",omitempty"`
 	// Hash is the server's state hash at the Raft index that the request named. It is nil if the
 	// request named no index, or if the hash is unknown.
-	Hash *mvcc.Sum `json:",omitempty"`
+	Hash *mvcc.Hash `json:",omitempty"`
 	// Memory is the server's memory limit.
 	Memory *memory.Limit `json:",omitempty"`
 	// Data summarizes the server's data. It is sent only if another server asks for it.
@@ -96,10 +96,10 @@ func (i *Inspector) MemoryLimits() (own, lowest memory.Limit) {
 	return own, lowest
 }
 
-// Answer serves a status RPC with this server's [ServerStats]. The body is empty, or is
+// Serve serves a status RPC with this server's [ServerStats]. The body is empty, or is
 // dataRequest, or begins with linksRequest, or is the Raft index at which the caller wants the
 // state hash.
-func (i *Inspector) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (i *Inspector) Serve(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	stats, fromServer := i.own(), r.Forwarded && !r.Client
 	if string(body) == dataRequest && fromServer && i.Machine != nil {
 		stats.Data = i.summarize()
@@ -115,7 +115,7 @@ func (i *Inspector) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte
 
 // ownHash waits until a Raft index is applied, and returns this server's state hash at that index.
 // It returns nil if the wait fails or the hash is unknown.
-func (i *Inspector) ownHash(ctx context.Context, index uint64) *mvcc.Sum {
+func (i *Inspector) ownHash(ctx context.Context, index uint64) *mvcc.Hash {
 	ctx, cancel := context.WithTimeout(ctx, hashWait)
 	defer cancel()
 	if i.Machine == nil || i.Node.WaitApplied(ctx, index) != nil {
@@ -128,7 +128,7 @@ func (i *Inspector) ownHash(ctx context.Context, index uint64) *mvcc.Sum {
 }
 
 // HashAt returns a server's state hash at a Raft index.
-func (i *Inspector) HashAt(ctx context.Context, id string, index uint64) (hash mvcc.Sum, err error) {
+func (i *Inspector) HashAt(ctx context.Context, id string, index uint64) (hash mvcc.Hash, err error) {
 	var stats ServerStats
 	if id == i.Members.ID {
 		stats.Hash = i.ownHash(ctx, index)
@@ -194,8 +194,8 @@ func (i *Inspector) own() ServerStats {
 			out.Trouble = err.Error()
 		}
 	}
-	if nonce, fresh := i.Node.Fresh(); fresh {
-		out.Fresh = nonce
+	if nonce, fresh := i.Node.Uninitialized(); fresh {
+		out.Uninitialized = nonce
 	}
 	for _, p := range i.Node.Peers() {
 		out.Peers++

@@ -99,7 +99,7 @@ func (m *diskMonitor) bestSuccessor(ctx context.Context) (id string) {
 		limited, cancel := context.WithTimeout(ctx, statsLimit)
 		s, err := m.stats(limited, voter)
 		cancel()
-		if err == nil && !s.Full && s.Fresh == "" && s.LastIndex >= furthest {
+		if err == nil && !s.Full && s.Uninitialized == "" && s.LastIndex >= furthest {
 			id, furthest = voter, s.LastIndex
 		}
 	}

@@ -18,7 +18,7 @@ func TestFullLeaderHandsOver(t *testing.T) {
 	stats := func(last uint64, full bool) leader.ServerStats {
 		return leader.ServerStats{LastIndex: last, Full: full}
 	}
-	fresh := leader.ServerStats{LastIndex: 99, Fresh: "nonce"}
+	fresh := leader.ServerStats{LastIndex: 99, Uninitialized: "nonce"}
 	for name, c := range map[string]struct {
 		looks  []bool // whether the disk is full, at each poll
 		leads  bool

@@ -41,8 +41,8 @@ func (o operation) method() method.Method {
 	return method.OperatorRead
 }
 
-// Answer serves an operator RPC.
-func (s *Server) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+// Serve serves an operator RPC.
+func (s *Server) Serve(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var op operation
 	if err := json.Unmarshal(body, &op); err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the operator request: " + err.Error()}

@@ -133,7 +133,7 @@ func (o *Operator) do(ctx context.Context, dc, token string, op operation, v any
 	}
 	router := route.Router{Servers: o.Servers, Remote: o.Remote}
 	if o.Server != nil {
-		router.Handler = o.Server.Answer
+		router.Handler = o.Server.Serve
 	}
 	body, err = router.Call(ctx, mvcc.ReadOptions{Datacenter: dc, Token: token}, op.method(), body)
 	if err != nil || v == nil {

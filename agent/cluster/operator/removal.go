@@ -176,7 +176,7 @@ func (g *RemovalGuard) voters(id string, began time.Time) (others []voter, targe
 		case known.LastContact < 0: // a new leader has had no responses yet, so it relies on gossip
 			v.silent = v.status != gossip.Alive
 		default:
-			v.fresh, v.silent = known.Fresh, known.Fresh || known.LastContact >= SilentFor
+			v.fresh, v.silent = known.Uninitialized, known.Uninitialized || known.LastContact >= SilentFor
 			v.acknowledged = known.LastContact <= elapsed
 		}
 		if p.ID == id {

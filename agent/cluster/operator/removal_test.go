@@ -64,7 +64,7 @@ func (c *cluster) FollowerProgress() map[string]consensus.Progress {
 		case s.contact >= 0:
 			s.contact += time.Since(c.began)
 		}
-		progress[string(rune('b'+i))] = consensus.Progress{Voter: !s.nonvoter, LastContact: s.contact, Fresh: s.fresh}
+		progress[string(rune('b'+i))] = consensus.Progress{Voter: !s.nonvoter, LastContact: s.contact, Uninitialized: s.fresh}
 	}
 	return progress
 }

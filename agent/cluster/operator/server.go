@@ -65,7 +65,7 @@ func (s *Server) AwaitsVote() bool {
 	if s == nil {
 		return false
 	}
-	_, fresh := s.Replica.Node.Fresh()
+	_, fresh := s.Replica.Node.Uninitialized()
 	return fresh || !slices.ContainsFunc(s.Replica.Node.Peers(), func(p consensus.Peer) bool { return p.ID == s.Replica.ID && p.Voter })
 }
 
@@ -186,7 +186,7 @@ func (s *Server) autopilotState() apitype.AutopilotState {
 		healthy := !self.Full && self.Trouble == ""
 		report = &leader.Report{Healthy: len(s.Replica.Node.Peers()) == 1 && healthy, Leader: s.Replica.ID, Servers: []leader.ServerHealth{{
 			ID: s.Replica.ID, Name: s.Name, Address: s.Members.ServerAddress(s.Replica.ID), Status: 1, Version: s.Version,
-			Stats: self, Answered: true, Leader: true, Voter: true, Healthy: healthy, Reason: self.Trouble, StableSince: s.Started,
+			Stats: self, Responded: true, Leader: true, Voter: true, Healthy: healthy, Reason: self.Trouble, StableSince: s.Started,
 		}}}
 	}
 	out := apitype.AutopilotState{AutopilotHealth: apitype.AutopilotHealth{

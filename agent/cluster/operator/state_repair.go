@@ -145,7 +145,7 @@ func (s *Server) keepDiverged() {
 		return
 	}
 	path, err := s.SaveDiverged(func(w io.Writer) error {
-		_, err := state.WriteArchive(w, s.Replica.Machine.View().Portable(), state.ArchiveMeta{Muster: version.Muster, Datacenter: s.Servers.Datacenter})
+		_, err := state.WriteSnapshotFile(w, s.Replica.Machine.View().Portable(), state.SnapshotFileMeta{Muster: version.Muster, Datacenter: s.Servers.Datacenter})
 		return err
 	})
 	if err != nil {
@@ -220,9 +220,9 @@ func (s *Server) renewSnapshots(ctx context.Context) error {
 // can become leader, and there is no other state to repair from.
 func (s *Server) alone() bool { return len(s.otherVoters()) == 0 && s.Replica.Node.Leading() }
 
-// AnswerState sends the latest view to a server whose state has diverged. It fails unless this
+// ServeState sends the latest view to a server whose state has diverged. It fails unless this
 // server is the leader. The body is the minimum index that the view must have reached.
-func (s *Server) AnswerState(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (s *Server) ServeState(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	if !s.Replica.Node.Leading() {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}

@@ -83,7 +83,7 @@ func TestOnlyTheSoleVoterIsAlone(t *testing.T) {
 			t.Errorf("alone: the sole voter %t, the non-voter %t", leader.alone(), follower.Server.alone())
 		}
 		second := follower.Server.Replica.Node
-		nonce, _ := second.Fresh()
+		nonce, _ := second.Uninitialized()
 		if err := errors.Join(second.Admit(nonce), node.AddVoter(t.Context(), "b"), node.Verify(t.Context())); err != nil {
 			t.Fatal(err)
 		}

@@ -52,11 +52,11 @@ func (s *Status) Datacenters(ctx context.Context) ([]string, error) {
 	return []string{s.Servers.Datacenter}, nil
 }
 
-// Answer serves a status RPC with the leader and peers known to this server.
+// Serve serves a status RPC with the leader and peers known to this server.
 //
 // Like the response to a stale read, the reply states this server's lag. A client agent therefore
 // moves away from a server that has lost the leader, even if the agent sends no other requests.
-func (s *Status) Answer(_ context.Context, _ *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
+func (s *Status) Serve(_ context.Context, _ *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
 	return method.SendJSON(func(reply rpc.Reply) error {
 		reply.Meta = mvcc.Meta{Mode: mvcc.Stale, LastContact: s.Replica.Lag()}
 		return send(reply)
@@ -85,7 +85,7 @@ func (s *Status) here() statusReport {
 func (s *Status) fetch(ctx context.Context, dc string) (out statusReport, err error) {
 	router := route.Router{Servers: s.Servers, Remote: s.Remote}
 	if s.Replica != nil {
-		router.Handler = s.Answer
+		router.Handler = s.Serve
 	} else if !mvcc.IsRemote(dc, s.Servers.Datacenter) && len(s.Servers.Servers.List()) == 0 {
 		return out, s.Servers.None(nil) // clients poll this, so it does not wait for a server
 	}

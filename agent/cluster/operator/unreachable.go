@@ -67,8 +67,8 @@ func (m *linkMonitor) successor(ctx context.Context) (best *leader.ServerHealth)
 	}
 	for _, to := range report.Servers {
 		// A server without Raft state can neither vote nor lead.
-		electable := to.Answered && !to.Stats.Full && to.Stats.Fresh == "" && quorumHas(report, func(v *leader.ServerHealth) bool {
-			return v.Stats.Fresh == "" && links[v.ID][to.ID] && links[to.ID][v.ID]
+		electable := to.Responded && !to.Stats.Full && to.Stats.Uninitialized == "" && quorumHas(report, func(v *leader.ServerHealth) bool {
+			return v.Stats.Uninitialized == "" && links[v.ID][to.ID] && links[to.ID][v.ID]
 		})
 		if electable && (best == nil || to.Stats.LastIndex > best.Stats.LastIndex) {
 			best = &to

@@ -28,7 +28,7 @@ type blockedLeader struct {
 func newBlockedLeader(ids ...string) *blockedLeader {
 	c := &blockedLeader{report: &leader.Report{Leader: "a"}, links: map[string]map[string]bool{}}
 	for _, id := range ids {
-		c.report.Servers = append(c.report.Servers, leader.ServerHealth{ID: id, Voter: true, Answered: true, Stats: leader.ServerStats{CutOff: id != "a"}})
+		c.report.Servers = append(c.report.Servers, leader.ServerHealth{ID: id, Voter: true, Responded: true, Stats: leader.ServerStats{CutOff: id != "a"}})
 		c.links[id] = map[string]bool{}
 		for _, to := range ids {
 			c.links[id][to] = to != "a"
@@ -71,12 +71,12 @@ func TestSuccessorOfAnUnreachableLeader(t *testing.T) {
 		"one follower reaches the leader": {"abc", func(c *blockedLeader) { c.links["b"]["a"] = true }, ""},
 		"one follower is silent":          {"abc", func(c *blockedLeader) { delete(c.links, "b") }, ""},
 		"a one-way link":                  {"abc", func(c *blockedLeader) { c.links["b"]["c"] = false }, ""},
-		"a follower without Raft state":   {"abc", func(c *blockedLeader) { c.server("b").Stats.Fresh = "nonce" }, ""},
+		"a follower without Raft state":   {"abc", func(c *blockedLeader) { c.server("b").Stats.Uninitialized = "nonce" }, ""},
 		"half of the voters":              {"abcd", func(c *blockedLeader) { c.links["b"]["a"] = true }, ""},
 		"a non-voter does not count":      {"abc", func(c *blockedLeader) { c.server("b").Voter = false }, ""},
 		"a non-voter does not lead":       {"abcd", func(c *blockedLeader) { c.server("b").Voter = false }, "c"},
-		"no Raft state, no leadership":    {"abcde", func(c *blockedLeader) { c.server("b").Stats.Fresh = "nonce" }, "c"},
-		"no status, no leadership":        {"abcde", func(c *blockedLeader) { c.server("b").Answered = false }, "c"},
+		"no Raft state, no leadership":    {"abcde", func(c *blockedLeader) { c.server("b").Stats.Uninitialized = "nonce" }, "c"},
+		"no status, no leadership":        {"abcde", func(c *blockedLeader) { c.server("b").Responded = false }, "c"},
 		"a poorly connected follower":     {"abcde", func(c *blockedLeader) { c.links["d"]["b"], c.links["b"]["e"] = false, false }, "c"},
 	} {
 		cluster := newBlockedLeader(strings.Split(c.servers, "")...)

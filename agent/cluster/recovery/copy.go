@@ -111,7 +111,7 @@ func askTwins(ctx context.Context, own string, addresses []string, status Addres
 // server; see [Monitor.isCopyOf] and [Monitor.isOutdatedBy].
 func (m *Monitor) checkTwins(ctx context.Context) *CopyError {
 	former := m.formerAddresses()
-	addresses := slices.AppendSeq(m.Pool.Twins(), maps.Keys(former))
+	addresses := slices.AppendSeq(m.Pool.Duplicates(), maps.Keys(former))
 	slices.Sort(addresses)
 	for at, twin := range askTwins(ctx, m.Address, slices.Compact(addresses), m.StatusAt) {
 		if moved, wasThere := former[at]; wasThere && m.isCopyOf(twin, moved) {

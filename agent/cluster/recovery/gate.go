@@ -61,8 +61,8 @@ func (g *Gate) Await(ctx context.Context) {
 
 // delay returns how much longer the clusters of suspects may delay this server, and whether the
 // server is about to stop.
-func (g *Gate) delay(suspects []gossip.Relative) (left time.Duration, replaced bool) {
-	var first []gossip.Relative // those that have not delayed this server before
+func (g *Gate) delay(suspects []gossip.ForeignServer) (left time.Duration, replaced bool) {
+	var first []gossip.ForeignServer // those that have not delayed this server before
 	g.mu.Lock()
 	for _, r := range suspects {
 		if _, known := g.until[r.Cluster]; !known {
@@ -145,7 +145,7 @@ func (m *Monitor) mayHaveMissedRecovery() bool {
 
 // suspects returns the servers of the recovered clusters that may have replaced this one, as far as
 // this server can tell without asking another.
-func (m *Monitor) suspects() []gossip.Relative {
+func (m *Monitor) suspects() []gossip.ForeignServer {
 	all := slices.Concat(m.outages())
-	return slices.DeleteFunc(m.Pool.Relatives(), func(r gossip.Relative) bool { return !r.Successor || !all.mayContain(r.Recovered) })
+	return slices.DeleteFunc(m.Pool.ForeignServers(), func(r gossip.ForeignServer) bool { return !r.Successor || !all.mayContain(r.Recovered) })
 }

@@ -21,25 +21,25 @@ func (meetingPool) Servers() []gossip.Member {
 	return []gossip.Member{server("b", gossip.ClusterTag, "old")}
 }
 
-func (p meetingPool) Relatives() []gossip.Relative {
+func (p meetingPool) ForeignServers() []gossip.ForeignServer {
 	if p.successor.Cluster == "" || time.Now().Before(p.met) {
 		return nil
 	}
-	return []gossip.Relative{p.successor}
+	return []gossip.ForeignServer{p.successor}
 }
 
 // TestGate checks how long a new leader waits. Unless a case says otherwise, the server starts at
 // second 0, last had a leader at second -100, and is elected at once. Its peer reports the same outage.
 func TestGate(t *testing.T) {
 	const ms, forever = time.Millisecond, time.Hour
-	recoveredAt := func(n int) gossip.Relative {
-		return gossip.Relative{Name: "new", Cluster: "new", Successor: true, Recovered: second(n)}
+	recoveredAt := func(n int) gossip.ForeignServer {
+		return gossip.ForeignServer{Name: "new", Cluster: "new", Successor: true, Recovered: second(n)}
 	}
 	for name, c := range map[string]struct {
 		led, recovered         time.Time
 		empty                  bool
 		searched, met, elected time.Duration
-		relative               gossip.Relative
+		relative               gossip.ForeignServer
 		peer                   *Status
 		age                    time.Duration
 		unreachable            bool // the recovered cluster responds to no RPC
@@ -57,7 +57,7 @@ func TestGate(t *testing.T) {
 		"a recovery":                    {relative: recoveredAt(-50), met: 200 * ms, want: forever},
 		"a recovery that is met late":   {relative: recoveredAt(-50), met: 20100 * ms, elected: 20200 * ms, want: forever},
 		"a recovery in the last second": {relative: recoveredAt(1), age: time.Second, want: forever},
-		"an earlier cluster":            {relative: gossip.Relative{Cluster: "new", Recovered: second(-50)}, want: restartSearchTime},
+		"an earlier cluster":            {relative: gossip.ForeignServer{Cluster: "new", Recovered: second(-50)}, want: restartSearchTime},
 		"a rehearsal before the outage": {relative: recoveredAt(-200), want: restartSearchTime},
 		"a rehearsal since the start":   {relative: recoveredAt(10), peer: new(without("a")), met: 20100 * ms, elected: 20200 * ms, led: epoch},
 		"the peer had a leader":         {relative: recoveredAt(-50), peer: new(without("", -10, 1000)), want: tick},
@@ -75,8 +75,8 @@ func TestGate(t *testing.T) {
 					Gate: NewGate(), Searched: searched, Pool: meetingPool{fakePool{successor: c.relative}, epoch.Add(c.met)}, Now: time.Now, Logger: discard,
 					Status:    statusFrom(map[string]Status{"b": *cmp.Or(c.peer, new(without("", -100, 1000)))}),
 					HasLeader: func() bool { return c.led.Equal(epoch) || time.Since(epoch) >= c.elected },
-					Voters:    func() []string { return []string{"a", "b", "c"} }, Notify: func(gossip.Relative) {},
-					StatusOf: func(context.Context, gossip.Relative) (Status, error) {
+					Voters:    func() []string { return []string{"a", "b", "c"} }, Notify: func(gossip.ForeignServer) {},
+					StatusOf: func(context.Context, gossip.ForeignServer) (Status, error) {
 						if c.unreachable {
 							return Status{}, errSilent
 						}
@@ -143,16 +143,16 @@ func TestRecoveryWithinTheRoundedSecond(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := &Monitor{
-					Pool: fakePool{successor: gossip.Relative{Cluster: "new", Successor: true, Recovered: second(11)}}, Logger: discard,
+					Pool: fakePool{successor: gossip.ForeignServer{Cluster: "new", Successor: true, Recovered: second(11)}}, Logger: discard,
 					HasLeader: func() bool { return time.Now().After(second(10)) },
-					Voters:    func() []string { return []string{"a"} }, Notify: func(gossip.Relative) {},
+					Voters:    func() []string { return []string{"a"} }, Notify: func(gossip.ForeignServer) {},
 					Now: func() time.Time {
 						if time.Now().Before(second(15)) {
 							return time.Now()
 						}
 						return time.Now().Add(c.step)
 					},
-					StatusOf: func(context.Context, gossip.Relative) (Status, error) {
+					StatusOf: func(context.Context, gossip.ForeignServer) (Status, error) {
 						s := Status{Cluster: "new", Now: time.Now(), Account: new(Account)}
 						if c.began > 0 {
 							s.Account.Age = time.Since(epoch) - c.began

@@ -17,9 +17,9 @@ import (
 type Pool interface {
 	Self() gossip.Member
 	Servers() []gossip.Member
-	Relatives() []gossip.Relative
+	ForeignServers() []gossip.ForeignServer
 	SharesID() bool
-	Twins() []string
+	Duplicates() []string
 }
 
 // Monitor decides whether a running server must stop. It records the periods in which the server's
@@ -46,12 +46,12 @@ type Monitor struct {
 	// Status requests the status of a server of this cluster. StatusOf does the same for a server
 	// of another cluster.
 	Status   StatusFunc
-	StatusOf func(context.Context, gossip.Relative) (Status, error)
+	StatusOf func(context.Context, gossip.ForeignServer) (Status, error)
 	// StatusAt requests the status of another process that has this server's node ID.
 	StatusAt AddressFunc
 	// Notify tells the other servers of this cluster that a recovery has replaced their cluster.
 	// Its argument is a server of the recovered cluster.
-	Notify func(gossip.Relative)
+	Notify func(gossip.ForeignServer)
 	// Gate delays this server's leadership until the Monitor has decided. It may be nil.
 	Gate *Gate
 	// Searched is closed once this server has contacted all the agents that it knew at its start,
@@ -188,7 +188,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 		}
 		before := known
 		known = map[string]relativeTimes{}
-		for _, r := range m.Pool.Relatives() {
+		for _, r := range m.Pool.ForeignServers() {
 			a, ok := before[r.ID]
 			if !ok {
 				a.met = time.Now()
@@ -282,7 +282,7 @@ const (
 //
 // The time in the ID is rounded up to a whole second. If the outage ended within that second, only
 // an age from the monotonic clock is exact enough to decide.
-func (m *Monitor) judge(ctx context.Context, r gossip.Relative, a *relativeTimes) (_ verdict, began time.Time) {
+func (m *Monitor) judge(ctx context.Context, r gossip.ForeignServer, a *relativeTimes) (_ verdict, began time.Time) {
 	if !r.Successor || time.Since(a.asked) < recheckInterval || !slices.Concat(m.outages()).mayContain(r.Recovered) {
 		return undecided, began
 	}
@@ -348,7 +348,7 @@ func (m *Monitor) outagesAround(ctx context.Context, t time.Time, alone bool) (_
 
 // stop notifies the other servers that the cluster of r has replaced this cluster, records that on
 // disk, and returns the [ReplacedError]. began is when the recovery began.
-func (m *Monitor) stop(ctx context.Context, r gossip.Relative, began time.Time) error {
+func (m *Monitor) stop(ctx context.Context, r gossip.ForeignServer, began time.Time) error {
 	m.Gate.shut()
 	m.mu.Lock()
 	led := m.lastLeaderWall

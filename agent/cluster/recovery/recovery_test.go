@@ -186,20 +186,20 @@ func TestTurn(t *testing.T) {
 // fakePool is a gossip pool in which a server of a recovered cluster appears at the 20th second.
 type fakePool struct {
 	fellows   []gossip.Member
-	successor gossip.Relative
+	successor gossip.ForeignServer
 	sharesID  bool
 	twins     []string
 }
 
-func (p fakePool) Twins() []string          { return p.twins }
+func (p fakePool) Duplicates() []string     { return p.twins }
 func (p fakePool) SharesID() bool           { return p.sharesID }
 func (fakePool) Self() gossip.Member        { return server("a", gossip.ClusterTag, "old") }
 func (p fakePool) Servers() []gossip.Member { return p.fellows }
-func (p fakePool) Relatives() []gossip.Relative {
+func (p fakePool) ForeignServers() []gossip.ForeignServer {
 	if time.Now().Before(second(20)) {
 		return nil
 	}
-	return []gossip.Relative{p.successor}
+	return []gossip.ForeignServer{p.successor}
 }
 
 // TestMonitor checks when a server stops for a recovered cluster. The server starts at second 0,
@@ -233,7 +233,7 @@ func TestMonitor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := Dir(t.TempDir())
 			synctest.Test(t, func(t *testing.T) {
-				pool := fakePool{successor: gossip.Relative{Name: "new", Cluster: "new", Successor: !c.earlier, Recovered: second(-50)}}
+				pool := fakePool{successor: gossip.ForeignServer{Name: "new", Cluster: "new", Successor: !c.earlier, Recovered: second(-50)}}
 				if len(c.others) > 0 || c.silent {
 					pool.fellows = []gossip.Member{server("b", gossip.ClusterTag, "old")}
 				}
@@ -242,8 +242,8 @@ func TestMonitor(t *testing.T) {
 					Dir: dir, Pool: pool, Status: statusFrom(c.others), Now: time.Now, Logger: discard,
 					HasLeader: func() bool { return time.Now().After(second(c.leaderAt)) && time.Now().Before(second(c.leaderUntil)) },
 					Voters:    func() []string { return []string{"a", "b", "c"} },
-					Notify:    func(gossip.Relative) { notified = true },
-					StatusOf: func(context.Context, gossip.Relative) (Status, error) {
+					Notify:    func(gossip.ForeignServer) { notified = true },
+					StatusOf: func(context.Context, gossip.ForeignServer) (Status, error) {
 						if c.of08 {
 							return Status{Cluster: "new", Now: time.Now()}, nil
 						}

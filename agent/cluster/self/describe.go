@@ -29,9 +29,9 @@ type Describer struct {
 	Autopilot *leader.Autopilot
 	Sessions  *leader.Sessions
 	Local     Registry
-	// Copies holds the counters of the agent's discovery caches.
-	Copies *clientcache.Counts
-	Certs  *certs.Store
+	// CacheCounts holds the counters of the agent's discovery caches.
+	CacheCounts *clientcache.Counts
+	Certs       *certs.Store
 	// Node returns the agent's node as it should currently appear in the catalog.
 	Node func() *catalog.Node
 	// Debug reports whether enable_debug is on now.

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/api/apitype"
 )
 
-// Figures returns the agent's gauges and cumulative counters, by metric name.
-func (d *Describer) Figures() map[string]float64 {
+// Metrics returns the agent's gauges and cumulative counters, by metric name.
+func (d *Describer) Metrics() map[string]float64 {
 	out := map[string]float64{"members.servers": 0, "members.clients": 0}
 	for _, member := range d.Pool.Pool.Members() {
 		switch {
@@ -25,11 +25,11 @@ func (d *Describer) Figures() map[string]float64 {
 	if expiry := d.Certs.Expiry(); !expiry.IsZero() {
 		out["agent.tls.cert.expiry"] = time.Until(expiry).Seconds()
 	}
-	g := d.Pool.Pool.Figures()
+	g := d.Pool.Pool.Metrics()
 	out["serf.member.join"], out["serf.member.failed"], out["serf.member.left"] = float64(g.Joined), float64(g.Failed), float64(g.Left)
 	out["serf.member.flap"], out["muster.gossip.dropped"] = float64(g.Flapped), float64(g.Dropped)
-	out["cache.entries_count"], out["cache.evict_expired"] = float64(d.Copies.Kept.Load()), float64(d.Copies.Forgotten.Load())
-	out["cache.fetch_success"], out["cache.fetch_error"] = float64(d.Copies.Fetched.Load()), float64(d.Copies.Failed.Load())
+	out["cache.entries_count"], out["cache.evict_expired"] = float64(d.CacheCounts.Kept.Load()), float64(d.CacheCounts.Forgotten.Load())
+	out["cache.fetch_success"], out["cache.fetch_error"] = float64(d.CacheCounts.Fetched.Load()), float64(d.CacheCounts.Failed.Load())
 	if d.Config.Telemetry.HostMetrics {
 		addHost(out, host.Describe(d.Config.DataDir))
 	}

@@ -110,7 +110,7 @@ func (d *Describer) stats() map[string]map[string]string {
 			"cpu_count": strconv.Itoa(runtime.NumCPU()), "goroutines": strconv.Itoa(runtime.NumGoroutine()),
 			"max_procs": strconv.Itoa(runtime.GOMAXPROCS(0)), "pid": strconv.Itoa(os.Getpid()),
 		},
-		"serf_lan": d.poolStats(members, d.Pool.Figures()),
+		"serf_lan": d.poolStats(members, d.Pool.Metrics()),
 	}
 	if disputes := d.Pool.Disputes(); len(disputes) > 0 {
 		out["serf_lan"]["disputes"] = strings.Join(disputes, "\n")
@@ -131,7 +131,7 @@ func (d *Describer) stats() map[string]map[string]string {
 	out["raft"]["latest_configuration"] = d.describePeers(raft.Peers)
 	if d.WAN != nil && d.WAN.Err() == nil {
 		out["consul"]["known_datacenters"] = strconv.Itoa(len(d.WAN.Datacenters()))
-		out["serf_wan"] = d.poolStats(d.MembersWAN(), d.WAN.Figures())
+		out["serf_wan"] = d.poolStats(d.MembersWAN(), d.WAN.Metrics())
 	}
 	view := d.Replica.Machine.View()
 	out["state"] = map[string]string{
@@ -150,7 +150,7 @@ func (d *Describer) aclStatus() string {
 
 // poolStats returns the statistics of a gossip pool. The fields for Serf queries and coordinate
 // resets are always "0", because Muster has no such queries and does not count the resets.
-func (d *Describer) poolStats(members []apitype.Member, f gossip.Figures) map[string]string {
+func (d *Describer) poolStats(members []apitype.Member, f gossip.Metrics) map[string]string {
 	failed, left := 0, 0
 	for _, m := range members {
 		switch gossip.Status(m.Status) {
@@ -163,7 +163,7 @@ func (d *Describer) poolStats(members []apitype.Member, f gossip.Figures) map[st
 	return map[string]string{
 		"members": strconv.Itoa(len(members)), "failed": strconv.Itoa(failed), "left": strconv.Itoa(left),
 		"encrypted": strconv.FormatBool(d.Pool.Encrypted()), "health_score": strconv.Itoa(f.Health),
-		"member_time": strconv.FormatUint(f.Clock, 10), "intent_queue": strconv.Itoa(f.News),
+		"member_time": strconv.FormatUint(f.Clock, 10), "intent_queue": strconv.Itoa(f.Queued),
 		"event_time": strconv.FormatUint(f.Newest, 10), "event_queue": strconv.Itoa(f.Events),
 		"query_time": "0", "query_queue": "0", "coordinate_resets": "0",
 	}

@@ -19,7 +19,7 @@ func (h *history) add() {
 }
 
 // Saves returns when the latest snapshots of this datacenter were saved through this agent, oldest first.
-func (a *Archiver) Saves() []time.Time {
+func (a *Manager) Saves() []time.Time {
 	a.saves.mu.Lock()
 	defer a.saves.mu.Unlock()
 	return slices.Clone(a.saves.times)

@@ -13,7 +13,7 @@ const (
 	// maxUploads limits concurrent uploads to the leader, and maxUploadBytes their total
 	// size. An upload is discarded after being idle for uploadIdleTimeout.
 	maxUploads        = 4
-	maxUploadBytes    = state.MaxArchiveSize
+	maxUploadBytes    = state.MaxSnapshotFileSize
 	uploadIdleTimeout = time.Minute
 	// maxDrainBytes limits how much of a rejected snapshot is read and discarded, so
 	// that a client that is still sending receives the error.

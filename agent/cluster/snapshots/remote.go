@@ -10,7 +10,7 @@ import (
 )
 
 // restoreRemote uploads a snapshot to the leader of another datacenter, which restores it.
-func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, options request) (response []byte, err error) {
+func (a *Manager) restoreRemote(ctx context.Context, dc string, r io.Reader, options request) (response []byte, err error) {
 	o := mvcc.ReadOptions{Datacenter: dc, Token: options.token}
 	// This first call only checks that the caller may restore snapshots, so that an unauthorized
 	// caller's snapshot never uses disk space.
@@ -42,7 +42,7 @@ func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, op
 
 // answerLeader serves [method.RestoreTarget], which is a restore RPC without an upload ID. It
 // returns the leader's node ID if the caller may restore snapshots.
-func (a *Archiver) answerLeader(ctx context.Context, token string, send func(rpc.Reply) error) error {
+func (a *Manager) answerLeader(ctx context.Context, token string, send func(rpc.Reply) error) error {
 	if _, _, err := a.Replica.View(ctx, mvcc.ReadOptions{}); err != nil { // a follower may not have applied a new token yet
 		return err
 	}

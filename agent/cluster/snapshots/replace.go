@@ -15,7 +15,7 @@ import (
 // replace replaces the state of all servers with view. It appends the state to the Raft log in
 // parts, followed by one entry that switches to the new state. The restore therefore takes effect
 // on all servers or on none. If keep is true, the current registrations are kept.
-func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *state.View, keep bool) error {
+func (a *Manager) replace(ctx context.Context, meta state.SnapshotFileMeta, view *state.View, keep bool) error {
 	select {
 	case a.restoring <- struct{}{}:
 		defer func() { <-a.restoring }()
@@ -57,7 +57,7 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 // If the snapshot is from an earlier release, that release may have restored it elsewhere, and given
 // long numbers to the clients that now use this cluster. A cluster that restores its own snapshot
 // is not such a replacement, so its own numbers show what its clients have seen.
-func hasShortNumbers(meta state.ArchiveMeta, snapshot, current *state.View) bool {
+func hasShortNumbers(meta state.SnapshotFileMeta, snapshot, current *state.View) bool {
 	return (meta.ShortNumbers || current.Owns(snapshot)) && snapshot.HasShortNumbers() && current.HasShortNumbers()
 }
 
@@ -81,7 +81,7 @@ func (w partWriter) Write(data []byte) (int, error) {
 // announce tells all agents to sync their registrations, because a restore may have removed some
 // from the catalog. It is also called after a restore has returned an error, because that restore
 // may still take effect.
-func (a *Archiver) announce() {
+func (a *Manager) announce() {
 	if err := a.Replaced(); err != nil {
 		a.Logger.Warn("cannot notify agents of the snapshot restore; their newer registrations return with the next anti-entropy sync", "error", err)
 	}
@@ -89,7 +89,7 @@ func (a *Archiver) announce() {
 
 // DiscardAbandoned is a leader task. It deletes the parts of a snapshot that an interrupted restore
 // has left in the replicated state.
-func (a *Archiver) DiscardAbandoned(ctx context.Context) {
+func (a *Manager) DiscardAbandoned(ctx context.Context) {
 	tick := time.NewTicker(abandonedInterval)
 	defer tick.Stop()
 	for {

@@ -37,7 +37,7 @@ func TestHasShortNumbers(t *testing.T) {
 		{"the cluster has long numbers", true, view(1, short), view(1, long), false},
 		{"the snapshot has long numbers", true, view(1, long), view(1, short), false},
 	} {
-		if got := hasShortNumbers(state.ArchiveMeta{ShortNumbers: c.marked}, c.snapshot, c.current); got != c.want {
+		if got := hasShortNumbers(state.SnapshotFileMeta{ShortNumbers: c.marked}, c.snapshot, c.current); got != c.want {
 			t.Errorf("%s: got %t", c.name, got)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 // plan reports which registrations a restore of view would keep. It returns an error if the
 // restored state would not fit into memory. Writes that arrive before the restore finishes can still
 // change the counts.
-func (a *Archiver) plan(view *state.View, o apitype.RestoreOptions, report *apitype.RestoreReport) error {
+func (a *Manager) plan(view *state.View, o apitype.RestoreOptions, report *apitype.RestoreReport) error {
 	current := a.Replica.Machine.View()
 	if !o.DiscardRegistrations {
 		var kept state.KeptRegistrations

@@ -47,7 +47,7 @@ type caller func(context.Context, method.Method, []byte) error
 
 // Restore replaces the cluster state with the contents of a snapshot file. Its report says which
 // registrations the restore has kept, and which ACL tokens it has removed, omitted or brought back.
-func (a *Archiver) Restore(ctx context.Context, w mvcc.WriteOptions, r io.Reader, options apitype.RestoreOptions) (apitype.RestoreReport, error) {
+func (a *Manager) Restore(ctx context.Context, w mvcc.WriteOptions, r io.Reader, options apitype.RestoreOptions) (apitype.RestoreReport, error) {
 	o := request{options, w.Token}
 	if mvcc.IsRemote(w.Datacenter, a.Servers.Datacenter) {
 		body, err := a.restoreRemote(ctx, w.Datacenter, r, o)
@@ -61,23 +61,23 @@ func (a *Archiver) Restore(ctx context.Context, w mvcc.WriteOptions, r io.Reader
 	return a.restoreOnLeader(ctx, file, o)
 }
 
-// AnswerRestore restores a snapshot that another agent has uploaded.
-func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+// ServeRestore restores a snapshot that another agent has uploaded.
+func (a *Manager) ServeRestore(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	if r.Remote && len(body) == 0 {
 		return a.answerLeader(ctx, r.Token, send)
 	}
 	return a.answerUploaded(ctx, r.Token, body, false, send)
 }
 
-// AnswerDryRun reports what a restore of an uploaded snapshot would do.
-func (a *Archiver) AnswerDryRun(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+// ServeDryRun reports what a restore of an uploaded snapshot would do.
+func (a *Manager) ServeDryRun(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	if len(body) == 0 { // agents of release 0.16 first ask whether the server supports dry runs
 		return send(rpc.Reply{})
 	}
 	return a.answerUploaded(ctx, r.Token, body, true, send)
 }
 
-func (a *Archiver) answerUploaded(ctx context.Context, token string, body []byte, dryRun bool, send func(rpc.Reply) error) error {
+func (a *Manager) answerUploaded(ctx context.Context, token string, body []byte, dryRun bool, send func(rpc.Reply) error) error {
 	name, o := parseRestore(string(body))
 	o.DryRun = dryRun
 	it := a.uploads.claim(name)
@@ -100,7 +100,7 @@ func (a *Archiver) answerUploaded(ctx context.Context, token string, body []byte
 
 // restoreOnLeader restores a snapshot on the leader, which may be this server. It retries, possibly
 // with a new leader, only if the restore certainly did not begin.
-func (a *Archiver) restoreOnLeader(ctx context.Context, file spooled, o request) (report apitype.RestoreReport, err error) {
+func (a *Manager) restoreOnLeader(ctx context.Context, file spooled, o request) (report apitype.RestoreReport, err error) {
 	tries, foundLeader := 0, false
 	err = method.Failover{
 		Hold: method.For(a.Servers.Hold), GiveUp: func(last error) error { return last },
@@ -125,7 +125,7 @@ func (a *Archiver) restoreOnLeader(ctx context.Context, file spooled, o request)
 
 // leader returns the ID of the leader, which may be this server. A server waits for a leader to be
 // elected; a client agent queries a server.
-func (a *Archiver) leader(ctx context.Context) (string, error) {
+func (a *Manager) leader(ctx context.Context) (string, error) {
 	if a.Replica == nil {
 		return a.queryLeader(ctx)
 	}
@@ -141,7 +141,7 @@ func (a *Archiver) leader(ctx context.Context) (string, error) {
 }
 
 // queryLeader queries a server for the leader's ID.
-func (a *Archiver) queryLeader(ctx context.Context) (string, error) {
+func (a *Manager) queryLeader(ctx context.Context) (string, error) {
 	reply, err := a.Servers.Query(ctx, mvcc.ReadOptions{}, method.Stats.Request())
 	if err != nil {
 		return "", err
@@ -168,13 +168,13 @@ func (f spooled) drop() {
 
 // spool copies a snapshot to a temporary file. It verifies the stream as it arrives, so
 // invalid data takes neither disk space nor memory.
-func (a *Archiver) spool(r io.Reader) (spooled, error) {
+func (a *Manager) spool(r io.Reader) (spooled, error) {
 	f, err := a.TempFile()
 	if err != nil {
 		return spooled{}, err
 	}
 	file, out := spooled{f}, bufio.NewWriter(f)
-	if _, _, err = state.InspectArchive(io.TeeReader(r, out), state.InspectOptions{}); err != nil {
+	if _, _, err = state.InspectSnapshotFile(io.TeeReader(r, out), state.InspectOptions{}); err != nil {
 		err = invalid(err)
 	}
 	if writeErr := out.Flush(); writeErr != nil { // also reports earlier write errors
@@ -199,7 +199,7 @@ func invalid(err error) error {
 
 // restore replaces the state with the contents of a snapshot file, if this server is the leader.
 // The cluster keeps its ID. A NoLeader error means that the restore did not begin.
-func (a *Archiver) restore(ctx context.Context, file spooled, o request) (report apitype.RestoreReport, err error) {
+func (a *Manager) restore(ctx context.Context, file spooled, o request) (report apitype.RestoreReport, err error) {
 	if !a.Replica.Node.Leading() {
 		return report, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}
@@ -210,7 +210,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, o request) (report
 	if err != nil {
 		return report, err
 	}
-	meta, view, err := state.VerifyArchive(io.NewSectionReader(file, 0, size), nil)
+	meta, view, err := state.VerifySnapshotFile(io.NewSectionReader(file, 0, size), nil)
 	if err != nil {
 		debug.FreeOSMemory() // the partly loaded state may have filled the memory
 		return report, invalid(err)
@@ -243,7 +243,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, o request) (report
 }
 
 // serversOf returns the addresses of the servers in the cluster that a snapshot was taken from.
-func serversOf(meta state.ArchiveMeta) string {
+func serversOf(meta state.SnapshotFileMeta) string {
 	var list []string
 	for _, s := range meta.Configuration.Servers {
 		list = append(list, s.Address)
@@ -253,7 +253,7 @@ func serversOf(meta state.ArchiveMeta) string {
 
 // forwardRestore uploads a snapshot to the leader with the given ID, and asks that leader to
 // restore it. retry reports whether it is safe to try again.
-func (a *Archiver) forwardRestore(ctx context.Context, id string, file spooled, o request) (report apitype.RestoreReport, retry bool, err error) {
+func (a *Manager) forwardRestore(ctx context.Context, id string, file spooled, o request) (report apitype.RestoreReport, retry bool, err error) {
 	var response []byte
 	call := func(ctx context.Context, m method.Method, body []byte) (err error) {
 		response, err = a.Servers.CallFor(ctx, id, mvcc.WriteOptions{Token: o.token}, m.Request(body))

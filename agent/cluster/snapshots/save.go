@@ -20,7 +20,7 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// Config configures an [Archiver].
+// Config configures an [Manager].
 type Config struct {
 	// Version is the Muster version.
 	Version string
@@ -44,8 +44,8 @@ type Config struct {
 	Logger                      *slog.Logger
 }
 
-// Archiver saves and restores snapshot files.
-type Archiver struct {
+// Manager saves and restores snapshot files.
+type Manager struct {
 	Config
 	uploads uploads
 	saves   history
@@ -53,21 +53,21 @@ type Archiver struct {
 	restoring chan struct{}
 }
 
-var _ apitype.Snapshots = (*Archiver)(nil)
+var _ apitype.Snapshots = (*Manager)(nil)
 
-// New returns an Archiver. The caller must close it.
-func New(cfg Config) *Archiver {
-	return &Archiver{Config: cfg, uploads: uploads{tempFile: cfg.TempFile}, restoring: make(chan struct{}, 1)}
+// New returns an Manager. The caller must close it.
+func New(cfg Config) *Manager {
+	return &Manager{Config: cfg, uploads: uploads{tempFile: cfg.TempFile}, restoring: make(chan struct{}, 1)}
 }
 
 // Close discards the uploads in progress from other agents.
-func (a *Archiver) Close() error { return a.uploads.close() }
+func (a *Manager) Close() error { return a.uploads.close() }
 
 // Save writes a snapshot of the state to the writer that begin returns.
-func (a *Archiver) Save(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error {
+func (a *Manager) Save(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error {
 	router := route.Router{Servers: a.Servers, Remote: a.Remote}
 	if a.Replica != nil {
-		router.Handler = a.AnswerSave
+		router.Handler = a.ServeSave
 	}
 	var to io.Writer
 	err := router.Stream(ctx, o, method.Save, nil, func(r rpc.Reply) error {
@@ -83,8 +83,8 @@ func (a *Archiver) Save(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc
 	return err
 }
 
-// AnswerSave serves a save RPC by streaming a snapshot to the caller.
-func (a *Archiver) AnswerSave(ctx context.Context, r *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
+// ServeSave serves a save RPC by streaming a snapshot to the caller.
+func (a *Manager) ServeSave(ctx context.Context, r *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
 	o := r.Options
 	o.Token = r.Token
 	view, meta, err := a.Replica.View(ctx, o)
@@ -94,7 +94,7 @@ func (a *Archiver) AnswerSave(ctx context.Context, r *rpc.QueryRequest, _ []byte
 	if err != nil {
 		return err
 	}
-	meta.Index, meta.Line = max(view.Index, 1), view.Line()
+	meta.Index, meta.Epoch = max(view.Index, 1), view.Epoch()
 	file := a.encode(view)
 	defer file.Close()
 	_, err = io.CopyBuffer(&method.Writer{Meta: meta, Send: send}, file, make([]byte, saveBufferBytes))
@@ -107,14 +107,14 @@ var errOutdated = &mvcc.Error{Code: mvcc.RetryLater,
 // encode returns a reader that produces the snapshot file of view. Only the encoding goroutine
 // references view. If memory runs short, the server can therefore abort that goroutine and free
 // view, even while the caller is blocked by a stalled client.
-func (a *Archiver) encode(view *state.View) io.ReadCloser {
+func (a *Manager) encode(view *state.View) io.ReadCloser {
 	r, w := io.Pipe()
 	pin := a.Replica.Budget.Pin(func() {
 		a.Logger.Warn("aborting a snapshot download", "error", errOutdated)
 		w.CloseWithError(errOutdated)
 	})
 	go func() {
-		_, err := state.WriteArchive(w, view.Portable(), a.meta())
+		_, err := state.WriteSnapshotFile(w, view.Portable(), a.meta())
 		if pin.Release(); errors.Is(err, state.ErrCorrupt) {
 			a.Replica.Machine.Verify()
 		}
@@ -124,9 +124,9 @@ func (a *Archiver) encode(view *state.View) io.ReadCloser {
 }
 
 // meta returns the snapshot metadata that describes the source cluster.
-func (a *Archiver) meta() state.ArchiveMeta {
+func (a *Manager) meta() state.SnapshotFileMeta {
 	node := a.Replica.Node
-	m := state.ArchiveMeta{
+	m := state.SnapshotFileMeta{
 		Term: node.Stats().LastLogTerm, Muster: a.Version, Datacenter: a.Servers.Datacenter, ConfigurationIndex: node.PeersIndex(),
 		ShortNumbers: true,
 	}
@@ -135,7 +135,7 @@ func (a *Archiver) meta() state.ArchiveMeta {
 		if !p.Voter {
 			suffrage = 1
 		}
-		m.Configuration.Servers = append(m.Configuration.Servers, state.ArchiveServer{Suffrage: suffrage, ID: p.ID, Address: a.Address(p.ID)})
+		m.Configuration.Servers = append(m.Configuration.Servers, state.SnapshotFileServer{Suffrage: suffrage, ID: p.ID, Address: a.Address(p.ID)})
 	}
 	return m
 }

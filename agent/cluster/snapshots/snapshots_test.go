@@ -57,8 +57,8 @@ func (p perServer) Query(ctx context.Context, to string, r *rpc.QueryRequest, ea
 	return p.query(ctx, to, r.Query, each)
 }
 
-// newClient returns the Archiver of a client agent that sends its requests to the servers a and b.
-func newClient(query func(ctx context.Context, to string, query []byte, each func(rpc.Reply) error) error) *Archiver {
+// newClient returns the Manager of a client agent that sends its requests to the servers a and b.
+func newClient(query func(ctx context.Context, to string, query []byte, each func(rpc.Reply) error) error) *Manager {
 	return New(Config{Servers: forward.New(forward.Config{
 		ID: "c", Datacenter: "dc1", Pool: twoServers{}, Calls: perServer{query}, Hold: testHold, Now: time.Now,
 	})})

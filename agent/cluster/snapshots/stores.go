@@ -10,7 +10,7 @@ import (
 
 // admitStores rejects a restore that some server could not load. Unless discard is true, it also
 // rejects a restore that would erase all etcd or ZooKeeper data.
-func (a *Archiver) admitStores(view *state.View, discard bool) error {
+func (a *Manager) admitStores(view *state.View, discard bool) error {
 	if err := admitVersion(view, a.Replica.Machine.View(), a.RequireVersion); err != nil {
 		return err
 	}

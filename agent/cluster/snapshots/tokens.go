@@ -14,7 +14,7 @@ import (
 // planTokens returns the snapshot view with the ACL tokens that the restore must leave, and reports
 // how those differ from the current tokens. Unless revive is true, it omits the tokens that this
 // cluster has deleted. deleted must come from [state.Machine.DeletedTokens].
-func (a *Archiver) planTokens(view *state.View, deleted func(acl.Secret) bool, revive bool, report *apitype.RestoreReport) *state.View {
+func (a *Manager) planTokens(view *state.View, deleted func(acl.Secret) bool, revive bool, report *apitype.RestoreReport) *state.View {
 	current, now := a.Replica.Machine.View(), a.Replica.Now().UnixNano()
 	var edits state.TokenEdits
 	if !revive {
@@ -28,13 +28,13 @@ func (a *Archiver) planTokens(view *state.View, deleted func(acl.Secret) bool, r
 }
 
 // repeatDeletions deletes the tokens again that a completed restore has revived, because they were
-// deleted after [Archiver.planTokens], while the snapshot was being written to the log. It adds
+// deleted after [Manager.planTokens], while the snapshot was being written to the log. It adds
 // those tokens to the report. caller is the operator's token, and planned is the function that
 // planTokens got.
 //
 // The alternative would be to start the restore again, which might never end in a cluster whose
 // applications log out all the time.
-func (a *Archiver) repeatDeletions(ctx context.Context, caller string, planned func(acl.Secret) bool, report *apitype.RestoreReport) {
+func (a *Manager) repeatDeletions(ctx context.Context, caller string, planned func(acl.Secret) bool, report *apitype.RestoreReport) {
 	ctx = context.WithoutCancel(ctx) // the restore has taken effect, even if its caller is gone
 	deleted := a.Replica.Machine.DeletedTokens()
 	tokens, _ := a.Replica.Machine.View().ACL.Tokens(&acl.Tokens{}, nil)
@@ -52,7 +52,7 @@ func (a *Archiver) repeatDeletions(ctx context.Context, caller string, planned f
 
 // mayLockOut reports whether deleting t could leave the operator, whose token has the secret
 // caller, without a management token.
-func (a *Archiver) mayLockOut(t *acl.Token, caller string) bool {
+func (a *Manager) mayLockOut(t *acl.Token, caller string) bool {
 	if !a.Replica.Machine.View().ACL.Manages(t, a.Servers.Datacenter) {
 		return false
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// AnswerUpload receives one chunk of a snapshot that another agent uploads for a restore.
-func (a *Archiver) AnswerUpload(_ context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+// ServeUpload receives one chunk of a snapshot that another agent uploads for a restore.
+func (a *Manager) ServeUpload(_ context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	if len(body) < uploadIDLength {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("a snapshot chunk of %d bytes is shorter than its upload ID of %d bytes", len(body), uploadIDLength)}
 	}

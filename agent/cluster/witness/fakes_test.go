@@ -69,7 +69,7 @@ func (s *testServer) call(ctx context.Context, query []byte) (body []byte, err e
 	case s.old.Load() != nil:
 		return nil, s.old.Load()
 	}
-	err = s.Answer(ctx, nil, query[1:], func(r rpc.Reply) error {
+	err = s.Serve(ctx, nil, query[1:], func(r rpc.Reply) error {
 		body = r.Body
 		return nil
 	})

@@ -101,8 +101,8 @@ func (s *Responder) saveJoin() error {
 	return writeFile(s.Path, joinRecord{s.Now().Add(-time.Since(*s.joined.Load()))})
 }
 
-// Answer serves [method.Witness].
-func (s *Responder) Answer(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+// Serve serves [method.Witness].
+func (s *Responder) Serve(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	arrived := time.Now()
 	r, err := s.readRequest(body)
 	if err != nil {

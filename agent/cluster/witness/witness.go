@@ -99,10 +99,10 @@ func (w *Witness) MayAdopt(cluster string) bool {
 	return w.memory.Cluster == "" || w.memory.Cluster == cluster
 }
 
-// Follow returns the body of a keepalive request, and a function for the body of each reply. Call
+// Watch returns the body of a keepalive request, and a function for the body of each reply. Call
 // it just before each keepalive call. If the function returns an error, the caller must end the
 // call, because a server says only once that it lacks the agent's data.
-func (w *Witness) Follow(ctx context.Context) (request []byte, receive func(reply []byte) error) {
+func (w *Witness) Watch(ctx context.Context) (request []byte, receive func(reply []byte) error) {
 	sent := time.Now()
 	return encode(w.request()), func(reply []byte) error {
 		if string(reply) == acknowledgment {

@@ -200,7 +200,7 @@ func TestServersOfThePreviousRelease(t *testing.T) {
 		}
 
 		a.learn(t, own)
-		_, receive := a.Follow(t.Context())
+		_, receive := a.Watch(t.Context())
 		if err := receive([]byte(acknowledgment)); err != nil || a.MayAdopt(otherCluster) {
 			t.Errorf("an acknowledgment has erased the memory, or returns %v", err)
 		}
@@ -215,7 +215,7 @@ func TestServersOfThePreviousRelease(t *testing.T) {
 func TestLateStatement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, began := newAgent(t, ""), time.Now()
-		_, receive := a.Follow(t.Context())
+		_, receive := a.Watch(t.Context())
 		time.Sleep(time.Minute)
 		if err := receive(encode(Statement{Cluster: ownCluster, Led: time.Hour, Elapsed: time.Second})); err != nil {
 			t.Fatal(err)

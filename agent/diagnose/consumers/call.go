@@ -102,10 +102,10 @@ func (s *Surveyor) call(ctx context.Context, o mvcc.ReadOptions, q *consumer.Req
 	return result, nil
 }
 
-// Answer handles the RPC [method.Consumers] on a server. It authorizes the caller, and then lists
+// Serve handles the RPC [method.Consumers] on a server. It authorizes the caller, and then lists
 // the service's consumers or waits for them, sending heartbeats meanwhile. Finally it sends the
 // result, filtered by the caller's ACLs.
-func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (s *Surveyor) Serve(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var q consumer.Request
 	if err := json.Unmarshal(body, &q); err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the request for consumers: " + err.Error()}
@@ -144,11 +144,11 @@ func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte,
 // authorize resolves the token, and requires the permission that a drain would need, which is
 // service:write on the service. If the request selects a node and sets q.Wait, node:write on that
 // node is enough. Both results are nil if ACLs are disabled.
-func (s *Surveyor) authorize(ctx context.Context, token string, q *consumer.Request) (*acl.Asker, error) {
+func (s *Surveyor) authorize(ctx context.Context, token string, q *consumer.Request) (*acl.Authorizer, error) {
 	if s.Access == nil {
 		return nil, nil
 	}
-	caller, err := s.Access.Asker(ctx, token)
+	caller, err := s.Access.Authorizer(ctx, token)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +161,7 @@ func (s *Surveyor) authorize(ctx context.Context, token string, q *consumer.Requ
 // resolve returns the real name of the service in an authorized request. A caller that lacks
 // service:read must name the service by its pseudonym on the selected node; see package pseudonym.
 // Otherwise the caller could try names to learn which services run on that node.
-func (s *Surveyor) resolve(ctx context.Context, caller *acl.Asker, q *consumer.Request) (string, error) {
+func (s *Surveyor) resolve(ctx context.Context, caller *acl.Authorizer, q *consumer.Request) (string, error) {
 	if caller == nil || !pseudonym.Is(q.Service) || q.ID != "" || !waitsForNode(caller, q) {
 		if !readsService(caller, q.Service) {
 			return "", checkService(caller, q.Service)
@@ -179,17 +179,17 @@ func (s *Surveyor) resolve(ctx context.Context, caller *acl.Asker, q *consumer.R
 	return service, nil
 }
 
-func waitsForNode(caller *acl.Asker, q *consumer.Request) bool {
+func waitsForNode(caller *acl.Authorizer, q *consumer.Request) bool {
 	return q.Wait > 0 && q.Node != "" && caller.Check(acl.Node, q.Node, acl.Write) == nil
 }
 
-func readsService(caller *acl.Asker, service string) bool {
+func readsService(caller *acl.Authorizer, service string) bool {
 	return caller == nil || caller.Check(acl.Service, service, acl.Read) == nil
 }
 
 // checkService returns an error if the caller may not see the consumers of a service, which
 // requires service:write. caller is nil if ACLs are disabled.
-func checkService(caller *acl.Asker, service string) error {
+func checkService(caller *acl.Authorizer, service string) error {
 	if caller == nil {
 		return nil
 	}

@@ -119,7 +119,7 @@ type round struct {
 func NewSurveyor(c Config) *Surveyor {
 	s := &Surveyor{Config: c, pace: rate.NewLimiter(asksPerSecond, askBurst), rounds: map[string]*round{}}
 	if c.Replica != nil {
-		s.Router.Handler = s.Answer
+		s.Router.Handler = s.Serve
 	}
 	return s
 }
@@ -183,9 +183,9 @@ func (s *Surveyor) report(q *question) *report {
 	return r
 }
 
-// AnswerReport handles the RPC [method.ConsumerReport], with which another agent delivers its
+// ServeReport handles the RPC [method.ConsumerReport], with which another agent delivers its
 // report to this server.
-func (s *Surveyor) AnswerReport(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (s *Surveyor) ServeReport(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	// Limit the time for passing the report on to another server, so that this server can respond
 	// before the reporting agent's RPC times out.
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout/2)

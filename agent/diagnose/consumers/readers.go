@@ -77,7 +77,7 @@ type observed struct {
 // Query passes a query to the wrapped handler, and records which services it reads. It does not
 // record reads of past states.
 func (o observed) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.Reply) error) error {
-	if r.Options.Past.Asked() {
+	if r.Options.AsOf.Asked() {
 		return o.Handler.Query(ctx, r, send)
 	}
 	agent := r.From

@@ -42,7 +42,7 @@ type recheck struct {
 func (s *Surveyor) Recheck(ctx context.Context, o mvcc.ReadOptions, t health.DrainTarget, maxAge time.Duration) (*check.Findings, error) {
 	router := s.Router
 	if s.Replica != nil {
-		router.Handler = s.AnswerRecheck
+		router.Handler = s.ServeRecheck
 	}
 	body, _ := json.Marshal(recheckRequest{t, maxAge}) // these types always encode
 	body, err := router.Call(ctx, o, method.Recheck, body)
@@ -56,9 +56,9 @@ func (s *Surveyor) Recheck(ctx context.Context, o mvcc.ReadOptions, t health.Dra
 	return found, nil
 }
 
-// AnswerRecheck handles the RPC [method.Recheck] on a server. It asks the agents that run the
+// ServeRecheck handles the RPC [method.Recheck] on a server. It asks the agents that run the
 // target's checks for fresh results, and sends those that the caller may read.
-func (s *Surveyor) AnswerRecheck(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (s *Surveyor) ServeRecheck(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var q recheckRequest
 	if err := json.Unmarshal(body, &q); err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the request for check results: " + err.Error()}
@@ -91,11 +91,11 @@ func (s *Surveyor) AnswerRecheck(ctx context.Context, r *rpc.QueryRequest, body 
 
 // authorizeRecheck resolves the token, and requires the permissions to end a drain of the target
 // and to read its node. Both results are nil if ACLs are disabled.
-func (s *Surveyor) authorizeRecheck(ctx context.Context, token string, t health.DrainTarget) (*acl.Asker, error) {
+func (s *Surveyor) authorizeRecheck(ctx context.Context, token string, t health.DrainTarget) (*acl.Authorizer, error) {
 	if s.Access == nil {
 		return nil, nil
 	}
-	caller, err := s.Access.Asker(ctx, token)
+	caller, err := s.Access.Authorizer(ctx, token)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (s *Surveyor) authorizeRecheck(ctx context.Context, token string, t health.
 var errHiddenServices = &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: the token lacks permission 'service:read' on a service of the node"}
 
 // readsServices reports whether the caller may read all services of a node.
-func readsServices(caller *acl.Asker, v *state.View, node string) bool {
+func readsServices(caller *acl.Authorizer, v *state.View, node string) bool {
 	detail, _ := v.Catalog.NodeServices(&catalog.NodeServices{Node: node}, nil)
 	return detail == nil || !slices.ContainsFunc(detail.Services, func(s *catalog.Service) bool { return !readsService(caller, s.Name) })
 }

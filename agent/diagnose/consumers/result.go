@@ -45,7 +45,7 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 // finish prepares a result for the caller: it blanks the fields that the caller may not read, and
 // sorts and truncates the lists. Entries with blanked fields stay in the lists, because they
 // explain the outcome. caller is nil if ACLs are disabled.
-func finish(r *consumer.Result, caller *acl.Asker) {
+func finish(r *consumer.Result, caller *acl.Authorizer) {
 	if checkService(caller, r.Service) != nil {
 		omitConsumers(r)
 	}

@@ -145,7 +145,7 @@ func (s *survey) refresh(ctx context.Context) {
 		}
 		return
 	}
-	answer, err := view.Answer(&health.ServiceQuery{Service: s.request.Service}, nil)
+	answer, err := view.Query(&health.ServiceQuery{Service: s.request.Service}, nil)
 	s.readErr = err
 	if err != nil {
 		return
@@ -176,9 +176,9 @@ func hasExisted(v *state.View, q *consumer.Request) bool {
 	}) {
 		return true
 	}
-	answer, _ := v.Answer(&state.Why{Service: q.Service}, nil) // this query never fails
+	answer, _ := v.Query(&state.Why{Service: q.Service}, nil) // this query never fails
 	history := answer.Value.(*state.Reasons)
-	return history.GoneCut || slices.ContainsFunc(history.Gone, func(r state.Reason) bool { return selects(q, r.Service.Node, r.Service.ID) })
+	return history.GoneTruncated || slices.ContainsFunc(history.Gone, func(r state.Reason) bool { return selects(q, r.Service.Node, r.Service.ID) })
 }
 
 func selects(q *consumer.Request, node, id string) bool {

@@ -257,7 +257,7 @@ func TestAdmission(t *testing.T) {
 		`{"Service": "web", "Idle": 1000000, "Grace": -1}`:              "grace must be",
 		`{"Service": "web", "ID": "` + strings.Repeat("x", 4097) + `"}`: "node and id",
 	} {
-		if err := s.Answer(t.Context(), &rpc.QueryRequest{}, []byte(request), nil); err == nil || !strings.Contains(err.Error(), want) {
+		if err := s.Serve(t.Context(), &rpc.QueryRequest{}, []byte(request), nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.80s: got %v, want %q", request, err, want)
 		}
 	}

@@ -45,7 +45,7 @@ func TestServers(t *testing.T) {
 		"stuck":     {func(c *server) { c.stats.Trouble = "diverged" }, []string{"error server c", fragile}},
 		"cut off":   {func(c *server) { c.stats.Leader = "" }, []string{"error server c", fragile}},
 		"lagging":   {func(c *server) { c.unhealthy = "behind" }, []string{fragile, "warning server c"}},
-		"wiped":     {func(c *server) { c.stats.Fresh = "nonce" }, []string{fragile, "warning server c"}},
+		"wiped":     {func(c *server) { c.stats.Uninitialized = "nonce" }, []string{fragile, "warning server c"}},
 		"not added": {func(c *server) { c.peer, c.voter = false, false }, []string{fragile, "warning server c"}},
 	} {
 		r := raftState{examiner: "a"}

@@ -23,10 +23,10 @@ const (
 )
 
 // onePerCluster returns the most recently seen server of each cluster. It reorders the list.
-func onePerCluster(servers []gossip.Relative) (out []gossip.Relative) {
-	slices.SortFunc(servers, func(a, b gossip.Relative) int { return b.Seen.Compare(a.Seen) })
+func onePerCluster(servers []gossip.ForeignServer) (out []gossip.ForeignServer) {
+	slices.SortFunc(servers, func(a, b gossip.ForeignServer) int { return b.Seen.Compare(a.Seen) })
 	for _, r := range servers {
-		if len(out) < maxOtherClusters && !slices.ContainsFunc(out, func(o gossip.Relative) bool { return o.Cluster == r.Cluster }) {
+		if len(out) < maxOtherClusters && !slices.ContainsFunc(out, func(o gossip.ForeignServer) bool { return o.Cluster == r.Cluster }) {
 			out = append(out, r)
 		}
 	}
@@ -43,7 +43,7 @@ func (d *Doctor) checkOtherClusters(ctx context.Context, f *findings, reports ma
 		others = append(others, r.OtherClusters...)
 	}
 	cluster := d.Inspector.Members.Cluster.Text()
-	if others = onePerCluster(slices.DeleteFunc(others, func(r gossip.Relative) bool { return r.Cluster == cluster })); len(others) == 0 {
+	if others = onePerCluster(slices.DeleteFunc(others, func(r gossip.ForeignServer) bool { return r.Cluster == cluster })); len(others) == 0 {
 		return
 	}
 	// Use a new timeout, because the survey may have used up the deadline of ctx.
@@ -122,8 +122,8 @@ func describeData(s membership.ServerStats) string {
 // by a recovered cluster. It removes the findings that tell the operator to start the absent
 // servers, and advises resetting this server instead. The caller must wait for all checks to return
 // first.
-func (f *findings) adviseFormerServer(relatives []gossip.Relative, members []gossip.Member) {
-	if !slices.ContainsFunc(relatives, func(r gossip.Relative) bool { return r.Successor }) {
+func (f *findings) adviseFormerServer(relatives []gossip.ForeignServer, members []gossip.Member) {
+	if !slices.ContainsFunc(relatives, func(r gossip.ForeignServer) bool { return r.Successor }) {
 		return
 	}
 	f.found = slices.DeleteFunc(f.found, func(finding apitype.Finding) bool {

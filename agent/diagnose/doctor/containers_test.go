@@ -54,7 +54,7 @@ func TestSummaryNamesContainers(t *testing.T) {
 	for _, name := range strings.Fields("f e d c b a") {
 		problems = append(problems, containers.Problem{Text: name + " is wrong", Container: name})
 	}
-	for suffix, caller := range map[string]*acl.Asker{
+	for suffix, caller := range map[string]*acl.Authorizer{
 		" The containers include a, b, c, d, e.": nil,
 		"":                                       {Permissions: acl.Compile(nil, false)},
 	} {

@@ -137,9 +137,9 @@ func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions, e apitype.Examina
 	return out, nil
 }
 
-// Answer handles the RPC [method.Examine] on a server: it authorizes the caller, runs the
+// Serve handles the RPC [method.Examine] on a server: it authorizes the caller, runs the
 // examination, and sends the diagnosis.
-func (d *Doctor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (d *Doctor) Serve(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	caller, err := d.caller(ctx, r.Token)
 	if err != nil {
 		return err
@@ -156,26 +156,26 @@ func (d *Doctor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, s
 
 // caller resolves a token to its permissions. It returns an error unless the token has
 // operator:read or is the agent recovery token. Both results are nil if ACLs are disabled.
-func (d *Doctor) caller(ctx context.Context, token string) (*acl.Asker, error) {
+func (d *Doctor) caller(ctx context.Context, token string) (*acl.Authorizer, error) {
 	if d.Access == nil {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	caller, err := d.Access.Asker(ctx, token)
+	caller, err := d.Access.Authorizer(ctx, token)
 	if err != nil || isRecovery(caller) {
 		return caller, err
 	}
 	return caller, caller.Check(acl.Operator, "", acl.Read)
 }
 
-func isRecovery(caller *acl.Asker) bool {
+func isRecovery(caller *acl.Authorizer) bool {
 	return caller != nil && caller.Accessor == access.RecoveryAccessor
 }
 
 // examine runs an examination with this server as the examiner, or reuses a recent one if f.recent
 // allows that.
-func (d *Doctor) examine(ctx context.Context, f *findings, token string, caller *acl.Asker) apitype.Diagnosis {
+func (d *Doctor) examine(ctx context.Context, f *findings, token string, caller *acl.Authorizer) apitype.Diagnosis {
 	f.caller = caller
 	if f.recent && !isRecovery(caller) {
 		return d.examineRecent(ctx, f, token)
@@ -233,7 +233,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 		f.checkOrphans(d.Inspector.Members.Members())
 	}
 	if f.isLeaderless() {
-		f.adviseFormerServer(d.Inspector.Members.Relatives(), d.Inspector.Members.Members())
+		f.adviseFormerServer(d.Inspector.Members.ForeignServers(), d.Inspector.Members.Members())
 	}
 	f.checkRefusers(refusers)
 	return f.diagnosis()
@@ -242,7 +242,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 // examineClient returns a diagnosis from the checks that a client agent can run without a server.
 // reason says why no server ran the examination. If unreachable is set, that reason is also
 // reported as an error.
-func (d *Doctor) examineClient(ctx context.Context, f *findings, caller *acl.Asker, reason string, unreachable bool) apitype.Diagnosis {
+func (d *Doctor) examineClient(ctx context.Context, f *findings, caller *acl.Authorizer, reason string, unreachable bool) apitype.Diagnosis {
 	f.caller, f.examiner = caller, d.Node
 	if unreachable {
 		f.add(apitype.Finding{Kind: kindNoServer.code, Node: d.Node,
@@ -280,7 +280,7 @@ func (d *Doctor) unauthenticated(ctx context.Context, f *findings, err error) ap
 	r := d.ownReport(ctx, f)
 	f.checkAnonymously(r)
 	if d.Inspector.Node != nil {
-		f.adviseFormerServer(d.Inspector.Members.Relatives(), nil)
+		f.adviseFormerServer(d.Inspector.Members.ForeignServers(), nil)
 	}
 	if slices.ContainsFunc(r.Expiring, func(c certs.Expiring) bool { return r.Now.After(c.At) }) {
 		f.add(apitype.Finding{Kind: kindCertExpired.code, Summary: "A certificate of this agent has expired.",

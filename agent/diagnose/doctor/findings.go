@@ -66,7 +66,7 @@ var checkOrder = []string{
 // findings collects the results of one examination from checks that run concurrently. It also holds
 // the caller's permissions, with which the checks omit anything that the caller may not read.
 type findings struct {
-	caller       *acl.Asker // the caller's permissions; nil if ACLs are disabled
+	caller       *acl.Authorizer // the caller's permissions; nil if ACLs are disabled
 	datacenter   string
 	examiner     string      // this node's name; empty if hidden from the caller
 	view         *state.View // the server's state; nil on a client agent

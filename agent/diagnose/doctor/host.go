@@ -194,7 +194,7 @@ func (p *Prober) probeDataDir() []Fault {
 // writeProbe tests a directory by writing and removing a small file. The file is named like an
 // unfinished snapshot file, so that the agent's next start removes it if a crash leaves it behind.
 func writeProbe(dir string, sync bool) error {
-	file, err := os.CreateTemp(dir, datadir.ArchivePattern)
+	file, err := os.CreateTemp(dir, datadir.SnapshotFilePattern)
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ type Refusal struct {
 
 // refusalsOf returns a Refusal for each server whose cluster was separated from this cluster by a
 // disaster recovery.
-func refusalsOf(relatives []gossip.Relative) (out []Refusal) {
+func refusalsOf(relatives []gossip.ForeignServer) (out []Refusal) {
 	for _, r := range relatives {
 		out = append(out, Refusal{Address: r.Address.String(), Member: r.Name, Reason: shorten(r.Verdict), Age: time.Since(r.Seen), Kind: incident.OtherHistory})
 	}

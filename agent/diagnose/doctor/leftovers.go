@@ -92,7 +92,7 @@ func (f *findings) checkQueries(v *state.View) {
 			continue
 		}
 		if q.Token != "" && f.caller != nil {
-			if _, err := v.ACL.Asker(q.Token, time.Now().UnixNano(), acl.Scope{Datacenter: f.datacenter}); err != nil {
+			if _, err := v.ACL.Authorizer(q.Token, time.Now().UnixNano(), acl.Scope{Datacenter: f.datacenter}); err != nil {
 				f.note(checkToken, "Prepared query %s has a token that this datacenter does not store. If it was deleted or has expired, update the query.", shorten(q.Name))
 			}
 		}

@@ -134,7 +134,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	}
 	r.OtherClusters = onePerCluster(p.Members.OtherClusters())
 	r.Moved = p.Members.Cluster.MovedWithin(newClusterWindow)
-	r.Refusals = append(refusalsOf(p.Members.Relatives()), r.Refusals...)
+	r.Refusals = append(refusalsOf(p.Members.ForeignServers()), r.Refusals...)
 	r.Settings = settingsOf(p.Started, p.Running(), p.Members.KeyDigests())
 	r.Translated, r.Sources = !IsLocal(p.Members.Addr().Addr()), p.sources(members)
 	if r.Translated && p.HadAddress {

@@ -211,7 +211,7 @@ func (s *Surveyor) diagnosisFor(c *collection, permissions string, shareFor time
 }
 
 // permissionsOf returns a cache key that is equal for callers with the same ACL rules.
-func permissionsOf(caller *acl.Asker) string {
+func permissionsOf(caller *acl.Authorizer) string {
 	if caller == nil {
 		return ""
 	}

@@ -59,7 +59,7 @@ type Report struct {
 	Refusals []Refusal `json:",omitempty"`
 	// OtherClusters lists one server of each other cluster that the agent has recently been in
 	// contact with.
-	OtherClusters []gossip.Relative `json:",omitempty"`
+	OtherClusters []gossip.ForeignServer `json:",omitempty"`
 	// Moved is set if this client agent has moved from one cluster to another within
 	// newClusterWindow.
 	Moved bool `json:",omitempty"`

@@ -218,7 +218,7 @@ func (s server) fault(examiner, leader string) (apitype.Finding, bool) {
 		out.Fix, out.Command = fmt.Sprintf("Read the log on %s, and check its disk and its network path to the leader. Unless it is catching up, restart its agent. %s", s.name, oneAtATime), restartCommand
 	case leader == "":
 		return out, false
-	case !s.peer || s.stats.Fresh != "":
+	case !s.peer || s.stats.Uninitialized != "":
 		out.Kind, problem = kindServerNotVoter.code, "has not been admitted to Raft as a voter"
 		out.Fix = "A new server is admitted within a minute. Otherwise the leader's log has the reason."
 	case s.stats.Leader == "" || (s.stats.Leader != s.id && s.stats.LastContact >= probeTimeout):

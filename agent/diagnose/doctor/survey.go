@@ -231,9 +231,9 @@ func (s *Surveyor) Run(ctx context.Context) error {
 	}
 }
 
-// Answer handles the RPC [method.Report], with which another agent delivers its report to this
+// Serve handles the RPC [method.Report], with which another agent delivers its report to this
 // server.
-func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (s *Surveyor) Serve(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
 	if err := s.deliver(ctx, body, r.Client); err != nil {

@@ -28,8 +28,8 @@ type TokenFaults struct {
 
 // resolve returns the permissions of a token, or sets invalid if the servers reject the token. If
 // the token cannot be resolved in time, caller is nil and invalid is false.
-func resolve(ctx context.Context, a *access.Access, token string) (caller *acl.Asker, invalid bool) {
-	caller, err := a.Asker(ctx, token)
+func resolve(ctx context.Context, a *access.Access, token string) (caller *acl.Authorizer, invalid bool) {
+	caller, err := a.Authorizer(ctx, token)
 	// A denial marks the token as invalid even if the leader has not confirmed it. The exception is
 	// a denial that only means that no server could be reached.
 	return caller, errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) && !access.IsUnreachable(err)
@@ -37,7 +37,7 @@ func resolve(ctx context.Context, a *access.Access, token string) (caller *acl.A
 
 // testedToken is the result of [resolve].
 type testedToken struct {
-	caller  *acl.Asker
+	caller  *acl.Authorizer
 	invalid bool
 }
 
@@ -66,7 +66,7 @@ func testTokens(ctx context.Context, a *access.Access, tokens []string) (_ map[s
 
 // lacks reports whether a token is denied the given access to a resource. It returns false if
 // caller is nil, which means that ACLs are disabled or that the token could not be resolved.
-func lacks(caller *acl.Asker, r acl.Resource, name string, want acl.Access) bool {
+func lacks(caller *acl.Authorizer, r acl.Resource, name string, want acl.Access) bool {
 	return caller != nil && !caller.Decide(r, name, want).Allowed
 }
 
@@ -88,8 +88,8 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	}
 	tested, complete := testTokens(ctx, p.Access, tokens)
 	out.Untested = !complete
-	test := func(token string) (*acl.Asker, bool) { return tested[token].caller, tested[token].invalid }
-	var agent, dns *acl.Asker
+	test := func(token string) (*acl.Authorizer, bool) { return tested[token].caller, tested[token].invalid }
+	var agent, dns *acl.Authorizer
 	agent, out.AgentInvalid = test(p.Tokens.Agent())
 	if lacks(agent, acl.Node, p.Started.NodeName, acl.Write) {
 		faults = append(faults, Fault{Kind: kindAgentTokenDenied.code})
@@ -113,7 +113,7 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	if implicit != nil && !p.Started.ACL.Open && (p.Started.Server || p.Tokens.Default() != "") && implicit.CheckBelow(acl.Key, "", acl.Read) == nil {
 		faults = append(faults, faultf(kindRisky, "the anonymous token or acl.tokens.default gives requests without a token access to all keys")...)
 	}
-	for key, token := range map[string]*acl.Asker{"agent": agent, "dns": dns, "default": implicit} {
+	for key, token := range map[string]*acl.Authorizer{"agent": agent, "dns": dns, "default": implicit} {
 		if token != nil && token.ExpiresAt != 0 && time.Until(time.Unix(0, token.ExpiresAt)) < tokenNotice {
 			faults = append(faults, faultf(kindTokenExpires, "acl.tokens.%s, at %s", key, time.Unix(0, token.ExpiresAt).UTC().Format(time.RFC3339))...)
 		}

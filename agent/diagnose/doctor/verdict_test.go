@@ -138,7 +138,7 @@ func TestToleranceCountsOnlyImpairedVoters(t *testing.T) {
 		for i := range r.servers {
 			r.servers[i].peer, r.servers[i].stats.Leader = true, "a"
 		}
-		r.servers[2].stats.Fresh = "nonce"
+		r.servers[2].stats.Uninitialized = "nonce"
 		f := new(findings)
 		if f.checkServers(r); (f.tolerance != nil) != voter || voter && *f.tolerance != 0 {
 			t.Errorf("voter %t: got %v", voter, f.tolerance)

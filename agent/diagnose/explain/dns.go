@@ -61,7 +61,7 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 		out.Text = "the answer is only an alias, because the agent has no recursors that could resolve it; set recursors, or register an IP address"
 	}
 	out.Stale, out.Hidden, out.Held = seen.staleness(len(out.Answers) > 0), seen.hidden(ctx, x.Service), seen.held()
-	seen.meta.Held = len(out.Held)
+	seen.meta.HeldInstances = len(out.Held)
 	return out, seen.meta, nil
 }
 

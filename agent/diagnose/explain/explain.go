@@ -88,7 +88,7 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 	x := e.explanation(found)
 	out := &apitype.ServiceReasons{
 		Service: found.Service, Datacenter: e.Datacenter, Agent: e.Node, OnlyPassing: x.onlyPassing,
-		Instances: []*apitype.InstanceReasons{}, Removed: []*apitype.RemovedReasons{}, RemovedCut: found.GoneCut, History: x.history,
+		Instances: []*apitype.InstanceReasons{}, Removed: []*apitype.RemovedReasons{}, RemovedCut: found.GoneTruncated, History: x.history,
 		Stale: lagText(meta),
 	}
 	x.remote = mvcc.IsRemote(o.Datacenter, e.Datacenter)
@@ -249,7 +249,7 @@ func (x *explanation) instance(ctx context.Context, r *state.Reason) *apitype.In
 		Address: cmp.Or(s.Address, r.Node.Address), Port: s.Port, Tags: append([]string{}, s.Tags...), Weights: s.Weights,
 		Checks: []*apitype.CheckReasons{}, Removal: []apitype.Removal{},
 		Registered: x.step(r.Registered, s.CreateIndex), Written: x.step(r.Written, s.ModifyIndex),
-		Changes: changesOf(r), ChangesCut: r.Cut, Shared: r.Shared != nil, Warnings: sharedWarnings(r),
+		Changes: changesOf(r), ChangesCut: r.Truncated, Shared: r.Shared != nil, Warnings: sharedWarnings(r),
 	}
 	out.Warnings = append(out.Warnings, registration.AddressFaults(r.Node, s)...)
 	if node, _ := netip.ParseAddr(r.Node.Address); containers.IsOutOfReach(s, node, maps.Values(x.members)) {
@@ -315,7 +315,7 @@ func entryOf(r *state.Reason) *health.Entry {
 func (x *explanation) removed(r *state.Reason) *apitype.RemovedReasons {
 	s := r.Service
 	out := &apitype.RemovedReasons{Node: s.Node, ServiceID: s.ID, Address: s.Address, Port: s.Port,
-		Registered: x.step(r.Registered, s.CreateIndex), Changes: changesOf(r), ChangesCut: r.Cut}
+		Registered: x.step(r.Registered, s.CreateIndex), Changes: changesOf(r), ChangesCut: r.Truncated}
 	if out.Address == "" && r.Node != nil {
 		out.Address = r.Node.Address
 	}
@@ -400,7 +400,7 @@ func (x *explanation) check(r *state.CheckReason) *apitype.CheckReasons {
 		// Agents do not sync check definitions to the catalog. A stored definition therefore means
 		// that the check was registered directly in the catalog.
 		DefinitionOnly: c.Definition.Kind() != "",
-		Turned:         x.step(r.Turned, 0), Written: x.step(r.Written, c.ModifyIndex)}
+		Turned:         x.step(r.StatusChanged, 0), Written: x.step(r.Written, c.ModifyIndex)}
 	if r.Written != nil {
 		out.ReportedBy = r.Written.Origin.Node
 	}

@@ -26,7 +26,7 @@ func (e *Explainer) DiscoveryCache() apitype.DiscoveryCache {
 // serves from its cache, although the servers have lost them. It includes only those that the
 // caller may read.
 func (s *intersectedLookup) held() []apitype.HeldInstance {
-	if s.served.Held == 0 {
+	if s.served.HeldInstances == 0 {
 		return nil
 	}
 	shown := setOf(s.cached())

@@ -29,7 +29,7 @@ type ownTokens struct {
 }
 
 type resolvedToken struct {
-	caller *acl.Asker
+	caller *acl.Authorizer
 	err    error
 }
 
@@ -41,7 +41,7 @@ func (o *ownTokens) fault(ctx context.Context, token string, resource acl.Resour
 	if !ok {
 		ctx, cancel := context.WithDeadline(ctx, o.deadline)
 		defer cancel()
-		r.caller, r.err = o.access.Asker(ctx, token)
+		r.caller, r.err = o.access.Authorizer(ctx, token)
 		o.resolved[token] = r
 	}
 	switch {

@@ -23,18 +23,18 @@ const (
 
 // permissions resolves a token to its permissions. If the servers are unreachable, acl.down_policy
 // decides the result. Both results are nil if ACLs are disabled.
-func (e *Explainer) permissions(ctx context.Context, token string) (*acl.Asker, error) {
+func (e *Explainer) permissions(ctx context.Context, token string) (*acl.Authorizer, error) {
 	if e.Access == nil {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
 	defer cancel()
-	return e.Access.Asker(ctx, token)
+	return e.Access.Authorizer(ctx, token)
 }
 
 // readable removes everything that the caller may not read from the result of a DNS lookup. It
 // applies the same ACL rules as a server would.
-func readable(result any, caller *acl.Asker) any {
+func readable(result any, caller *acl.Authorizer) any {
 	if caller == nil {
 		return result
 	}
@@ -68,7 +68,7 @@ func (s *intersectedLookup) staleness(answered bool) string {
 	switch {
 	case s.first == nil:
 		return ""
-	case s.served.Held > 0 && answered:
+	case s.served.HeldInstances > 0 && answered:
 		return "the servers have lost data, so the agent holds its earlier answer"
 	case !s.served.Cached && s.outage != nil && mvcc.CodeOf(s.outage) != mvcc.Incomplete:
 		// The caller's read has failed, but the DNS cache has not noticed the outage yet.

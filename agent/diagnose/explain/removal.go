@@ -90,8 +90,8 @@ func (x *explanation) foreignRemoval(r *state.Reason, add func(time.Time, string
 		}
 		after := c.Check.Definition.DeregisterCriticalServiceAfter
 		switch {
-		case after > 0 && c.Turned != nil:
-			add(timeOf(c.Turned.At).Add(after), "check %s has DeregisterCriticalServiceAfter = %s, which the check's runner must enforce", c.Check.ID, after)
+		case after > 0 && c.StatusChanged != nil:
+			add(timeOf(c.StatusChanged.At).Add(after), "check %s has DeregisterCriticalServiceAfter = %s, which the check's runner must enforce", c.Check.ID, after)
 		case after > 0:
 			add(time.Time{}, "%s after check %s became critical, if the check's runner enforces it; %s", after, c.Check.ID, x.history.Text)
 		}

@@ -81,7 +81,7 @@ func (s *intersectedLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any)
 	}
 	// The agent's cache holds instances that the servers have lost. Only the result for the DNS
 	// token has them, so filter that result with the caller's permissions.
-	if served.Held > 0 {
+	if served.HeldInstances > 0 {
 		caller, err := s.permissions(ctx, s.token)
 		if err != nil {
 			s.callerErr = err
@@ -92,7 +92,7 @@ func (s *intersectedLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any)
 	answer := intersect(own, allowed)
 	s.answers[key] = answer
 	if s.first == nil {
-		s.first, s.served, s.unconfirmed = answer, served, served.Held > 0 || served.Cached || meta.Cached
+		s.first, s.served, s.unconfirmed = answer, served, served.HeldInstances > 0 || served.Cached || meta.Cached
 	}
 	return answer, s.meta, nil
 }

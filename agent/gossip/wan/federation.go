@@ -56,8 +56,8 @@ func (f *Federation) Coordinates(ctx context.Context) ([]apitype.DatacenterCoord
 	return f.Pool.coordinates(), nil
 }
 
-// AnswerCoordinates handles [method.Coordinates].
-func (f *Federation) AnswerCoordinates(_ context.Context, _ *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
+// ServeCoordinates handles [method.Coordinates].
+func (f *Federation) ServeCoordinates(_ context.Context, _ *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
 	return method.SendJSON(send, f.Pool.coordinates())
 }
 

@@ -127,9 +127,9 @@ func (f *Federation) changeLocal(ctx context.Context, r keyRequest) []keyHolder 
 	return out
 }
 
-// AnswerKeyring handles [method.Keyring]. The request and the response are encrypted with a gossip
+// ServeKeyring handles [method.Keyring]. The request and the response are encrypted with a gossip
 // key, because the server port may have neither TLS nor ACLs.
-func (f *Federation) AnswerKeyring(ctx context.Context, call *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (f *Federation) ServeKeyring(ctx context.Context, call *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	if len(body) > maxKeyRequest {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the keyring request has %d bytes; the limit is %d", len(body), maxKeyRequest)}
 	}

@@ -191,9 +191,9 @@ func (p *Pool) Subscribe() (changed <-chan struct{}, cancel func()) {
 	return p.gossip.Subscribe()
 }
 
-// Figures returns the metrics of the WAN gossip pool. It must not be called if [Pool.Err] returns
+// Metrics returns the metrics of the WAN gossip pool. It must not be called if [Pool.Err] returns
 // an error.
-func (p *Pool) Figures() gossip.Figures { return p.gossip.Figures() }
+func (p *Pool) Metrics() gossip.Metrics { return p.gossip.Metrics() }
 
 // Leave announces that this server leaves permanently.
 func (p *Pool) Leave(ctx context.Context) {

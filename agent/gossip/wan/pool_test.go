@@ -348,7 +348,7 @@ func TestKeyringCallNeedsKeyAndToken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return f.AnswerKeyring(t.Context(), &rpc.QueryRequest{Token: token}, request, func(r rpc.Reply) error {
+		return f.ServeKeyring(t.Context(), &rpc.QueryRequest{Token: token}, request, func(r rpc.Reply) error {
 			_, err := unseal[[]keyHolder](key, r.Body)
 			return err
 		})

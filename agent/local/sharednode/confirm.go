@@ -146,9 +146,9 @@ func (m *Member) sendProbes(ctx context.Context, batch []probe) (verdicts []verd
 	return verdicts, nil
 }
 
-// AnswerProbes handles the RPC [method.RunChecks]. It runs each check in the request once on behalf
+// ServeProbes handles the RPC [method.RunChecks]. It runs each check in the request once on behalf
 // of another member, and replies with one result byte for each check.
-func (m *Member) AnswerProbes(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (m *Member) ServeProbes(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var batch []probe
 	if err := json.Unmarshal(body, &batch); err != nil || len(batch) > coalesce.BatchCount {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the request must be a JSON list of at most %d checks", coalesce.BatchCount)}

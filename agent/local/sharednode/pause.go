@@ -77,7 +77,7 @@ func (t *Timers) Observe(ctx context.Context) error {
 		}
 		v, nodes, lasted := t.View(), map[nodeEpoch]*silence{}, map[nodeEpoch]time.Duration{}
 		for _, row := range v.Shared.Nodes(nil) {
-			key := nodeEpoch{row.Name, v.Line()}
+			key := nodeEpoch{row.Name, v.Epoch()}
 			nodes[key] = before[key]
 			if nodes[key] == nil {
 				nodes[key] = newSilence(row.Name)

@@ -83,8 +83,8 @@ func (t *Timers) Run(ctx context.Context) {
 				continue
 			}
 			nodes[row.Name] = before[row.Name]
-			if nodes[row.Name] == nil || nodes[row.Name].epoch != v.Line() {
-				nodes[row.Name] = &nodeTimers{Timers: t, name: row.Name, epoch: v.Line()}
+			if nodes[row.Name] == nil || nodes[row.Name].epoch != v.Epoch() {
+				nodes[row.Name] = &nodeTimers{Timers: t, name: row.Name, epoch: v.Epoch()}
 			}
 		}
 		// Store the timers where other goroutines find them before starting the timers. Otherwise a
@@ -211,7 +211,7 @@ func (n *nodeTimers) expireTimers(ctx context.Context, timers []shared.Timer) er
 	v, byCause := n.View(), map[string][]shared.Expiry{}
 	for _, timer := range timers {
 		c := v.Shared.Check(n.name, timer.CheckID)
-		if !c.Runs(timer) || v.Line() != n.epoch {
+		if !c.Runs(timer) || v.Epoch() != n.epoch {
 			continue
 		}
 		e, cause := shared.Expiry{Timer: timer}, "deregister_critical_service_after"

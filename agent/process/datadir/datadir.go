@@ -34,9 +34,9 @@ const CertificateFile = "auto-encrypt.pem"
 // tempSuffix is the pattern that is appended to a file's name while the file is being written.
 const tempSuffix = ".*.tmp"
 
-// ArchivePattern is the [os.CreateTemp] pattern for temporary snapshot files, such as those of a
+// SnapshotFilePattern is the [os.CreateTemp] pattern for temporary snapshot files, such as those of a
 // restore. [Open] removes such files if a crash has left them behind.
-const ArchivePattern = archive + tempSuffix
+const SnapshotFilePattern = archive + tempSuffix
 
 // Dir is a data directory whose lock this agent holds.
 type Dir struct {
@@ -164,7 +164,7 @@ func lockDir(path string) (*dirLock, error) {
 }
 
 // isUnfinished reports whether name is a temporary file that a crash may have left behind, either
-// from [Dir.write] or from [ArchivePattern].
+// from [Dir.write] or from [SnapshotFilePattern].
 func isUnfinished(name string) bool {
 	for _, of := range []string{formatFile, nodeIDFile, seenFile, removalsFile, archive, CertificateFile} {
 		digits, ok := strings.CutPrefix(name, of+".")

@@ -16,7 +16,7 @@ const divergedFile = "diverged.snap"
 // SaveDiverged keeps a copy of a server state that differs from the cluster's. It stores the data
 // that write produces, replaces any earlier copy, and returns the file's path.
 func (d *Dir) SaveDiverged(write func(io.Writer) error) (path string, err error) {
-	file, err := os.CreateTemp(d.path, ArchivePattern)
+	file, err := os.CreateTemp(d.path, SnapshotFilePattern)
 	if err != nil {
 		return "", err
 	}

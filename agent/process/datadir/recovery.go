@@ -50,7 +50,7 @@ func PrepareRecovery(path string, write func(io.Writer) error) error {
 	if err := CheckRecovery(path); err != nil {
 		return err
 	}
-	file, err := os.CreateTemp(path, ArchivePattern)
+	file, err := os.CreateTemp(path, SnapshotFilePattern)
 	if err != nil {
 		return fmt.Errorf("cannot write to the data directory: %w", err)
 	}

@@ -22,9 +22,9 @@ func (r *Registry) Metrics() apitype.Metrics {
 	return r.last
 }
 
-// FollowMetrics calls give with the metrics of each aggregation interval as that interval ends. It
+// WatchMetrics calls give with the metrics of each aggregation interval as that interval ends. It
 // returns when ctx is canceled or give returns an error.
-func (r *Registry) FollowMetrics(ctx context.Context, give func(apitype.Metrics) error) {
+func (r *Registry) WatchMetrics(ctx context.Context, give func(apitype.Metrics) error) {
 	for {
 		r.mu.Lock()
 		ended := r.ended
@@ -41,7 +41,7 @@ func (r *Registry) FollowMetrics(ctx context.Context, give func(apitype.Metrics)
 }
 
 // end finishes the current aggregation interval and starts the next. It saves the interval's
-// metrics, and wakes the callers of [Registry.FollowMetrics].
+// metrics, and wakes the callers of [Registry.WatchMetrics].
 func (r *Registry) end(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

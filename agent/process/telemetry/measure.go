@@ -115,8 +115,8 @@ func (r *Registry) CheckRan(kind string, status health.Status, took time.Duratio
 	r.find(timer, "muster.check.run", label{"kind", kind}, label{"status", string(status)}).took(took)
 }
 
-// CheckTurned records that a check changed its status.
-func (r *Registry) CheckTurned(now *health.Check, _ health.Status) {
+// CheckStatusChanged records that a check changed its status.
+func (r *Registry) CheckStatusChanged(now *health.Check, _ health.Status) {
 	r.find(counter, "muster.check.turns", label{"status", string(now.Status)}).add(1)
 }
 

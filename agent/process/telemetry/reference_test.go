@@ -205,7 +205,7 @@ func TestReferenceHasTheRecordedLabels(t *testing.T) {
 	r.DNSLimited(true)
 	r.Exceeded(true, "enforcing", false)
 	r.CheckRan("http", health.Passing, time.Millisecond)
-	r.CheckTurned(&health.Check{Status: health.Passing}, health.Critical)
+	r.CheckStatusChanged(&health.Check{Status: health.Passing}, health.Critical)
 	r.ProtocolRequests("etcd")("Put", time.Now(), true)
 	r.ProtocolRequests("zookeeper")("create", time.Now(), true)
 	r.CountOfNode("muster.shared.reports", "shared")

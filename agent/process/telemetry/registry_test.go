@@ -103,7 +103,7 @@ func TestMetricsHaveTheFormOfTheLibrary(t *testing.T) {
 		r, want := newRegistry(t), newReference(t)
 		go func() { _ = r.Run(t.Context(), noFigures) }()
 		var followed atomic.Pointer[apitype.Metrics]
-		go r.FollowMetrics(t.Context(), func(m apitype.Metrics) error { followed.Store(&m); return nil })
+		go r.WatchMetrics(t.Context(), func(m apitype.Metrics) error { followed.Store(&m); return nil })
 		random := rand.New(rand.NewPCG(1, 2))
 		get, put := r.Requests("/v1/kv/_"), r.Requests("/v1/txn")
 		for round := range 10 {
@@ -220,7 +220,7 @@ func TestFollowedMetricsEndWithTheirReader(t *testing.T) {
 		r := newRegistry(t)
 		go func() { _ = r.Run(t.Context(), noFigures) }()
 		calls := 0
-		r.FollowMetrics(t.Context(), func(apitype.Metrics) error { calls++; return os.ErrClosed })
+		r.WatchMetrics(t.Context(), func(apitype.Metrics) error { calls++; return os.ErrClosed })
 		if calls != 1 {
 			t.Errorf("a reader who was gone was called %d times", calls)
 		}

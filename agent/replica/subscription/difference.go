@@ -37,8 +37,8 @@ func Diff(old *Result, value any) (*Result, Difference, error) {
 	rest, entries := split(value)
 	r := &Result{Value: value, entries: entries, digests: make([]digest, len(entries))}
 	d, h := Difference{result: r}, digester{hash: sha256.New()}
-	var positions map[Sum]int // position of each old entry, by checksum
-	next := 0                 // where old most likely has the next entry
+	var positions map[Checksum]int // position of each old entry, by checksum
+	next := 0                      // where old most likely has the next entry
 	for i := range entries {
 		at, found := next, next < len(old.entries) && sameRows(&entries[i], &old.entries[next])
 		if found {
@@ -82,7 +82,7 @@ func (d *Difference) append(position int, copied bool) {
 // Size returns the length of the encoding in bytes.
 func (d Difference) Size() int {
 	r := d.result
-	size := len(r.Sum) + numberBytes(r.headBytes) + r.headBytes
+	size := len(r.Checksum) + numberBytes(r.headBytes) + r.headBytes
 	for _, run := range d.runs {
 		if run.copied {
 			size += numberBytes(run.count) + numberBytes(run.first)
@@ -105,14 +105,14 @@ func numberBytes(n int) int {
 func (d Difference) Write(w io.Writer) error {
 	r := d.result
 	// pending holds the bytes that precede the next encoded value.
-	pending := append(make([]byte, 0, 64), r.Sum[:]...)
+	pending := append(make([]byte, 0, 64), r.Checksum[:]...)
 	write := func(value any, size int) error {
 		pending = appendNumbers(pending, uint64(size))
 		if _, err := w.Write(pending); err != nil {
 			return err
 		}
 		pending = pending[:0]
-		return state.WriteAnswer(w, value)
+		return state.WriteQueryResult(w, value)
 	}
 	head, _ := split(r.Value)
 	if err := write(head, r.headBytes); err != nil {

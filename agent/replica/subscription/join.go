@@ -8,7 +8,7 @@ func Join(differences [][]byte) []byte {
 	if len(differences) == 1 {
 		return differences[0]
 	}
-	body := make([]byte, len(Sum{}))
+	body := make([]byte, len(Checksum{}))
 	for _, d := range differences {
 		body = appendBytes(body, d)
 	}
@@ -19,7 +19,7 @@ func Join(differences [][]byte) []byte {
 // result. old is a result of q, or nil.
 func PatchAll(old *Result, q any, body []byte) (result *Result, err error) {
 	in := reader{rest: body}
-	if in.sum() != (Sum{}) || in.err != nil {
+	if in.sum() != (Checksum{}) || in.err != nil {
 		return Patch(old, q, body)
 	}
 	for result = old; len(in.rest) > 0; {

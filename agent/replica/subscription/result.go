@@ -11,9 +11,9 @@ import (
 	"github.com/muster-sd/muster/health/prepared"
 )
 
-// Sum is the checksum of a result or of one of its entries. All servers compute the same Sum for
+// Checksum is the checksum of a result or of one of its entries. All servers compute the same Checksum for
 // the same content.
-type Sum [16]byte
+type Checksum [16]byte
 
 // Result is a query's result with its checksums. It is immutable.
 //
@@ -22,8 +22,8 @@ type Sum [16]byte
 // whole result.
 type Result struct {
 	// Value has the query's response type.
-	Value any
-	Sum   Sum
+	Value    any
+	Checksum Checksum
 	// Bytes is the size of the encoded result.
 	Bytes int
 
@@ -34,13 +34,13 @@ type Result struct {
 
 // digest holds the checksum and the size of an encoded entry or head.
 type digest struct {
-	sum   Sum
+	sum   Checksum
 	bytes int
 }
 
 func digestOf(encoded []byte) digest {
 	full := sha256.Sum256(encoded)
-	return digest{Sum(full[:]), len(encoded)}
+	return digest{Checksum(full[:]), len(encoded)}
 }
 
 // digester computes digests without keeping the encoding in memory.
@@ -54,8 +54,8 @@ type digester struct {
 func (d *digester) digestOf(value any) (digest, error) {
 	d.hash.Reset()
 	d.bytes = 0
-	err := state.WriteAnswer(d, value)
-	return digest{Sum(d.hash.Sum(d.sum[:0])), d.bytes}, err
+	err := state.WriteQueryResult(d, value)
+	return digest{Checksum(d.hash.Sum(d.sum[:0])), d.bytes}, err
 }
 
 func (d *digester) Write(b []byte) (int, error) {
@@ -69,7 +69,7 @@ func (r *Result) Len() int { return len(r.entries) }
 // Memory estimates the bytes that the result keeps alive.
 func (r *Result) Memory() int {
 	const perEntry = 48 // an entry's digest and its slot in an unwrapped list
-	return state.AnswerSize(r.Value) + perEntry*r.Len()
+	return state.QueryResultSize(r.Value) + perEntry*r.Len()
 }
 
 // split separates a query's result into its list of service entries and its head, which holds
@@ -111,20 +111,20 @@ func (r *Result) seal(head digest) {
 		_, _ = h.Write(r.digests[i].sum[:])
 		r.Bytes += r.digests[i].bytes
 	}
-	r.Sum = Sum(h.Sum(nil))
+	r.Checksum = Checksum(h.Sum(nil))
 }
 
 // find returns the position of the entry with the checksum sum. It first looks at from and the
 // position after it, where the entry most likely is. Otherwise it uses the index *positions, which
 // it builds on first use.
-func (r *Result) find(sum Sum, from int, positions *map[Sum]int) (int, bool) {
+func (r *Result) find(sum Checksum, from int, positions *map[Checksum]int) (int, bool) {
 	for at := from; at < min(from+2, len(r.digests)); at++ {
 		if r.digests[at].sum == sum {
 			return at, true
 		}
 	}
 	if *positions == nil {
-		*positions = make(map[Sum]int, len(r.digests))
+		*positions = make(map[Checksum]int, len(r.digests))
 		for at, d := range r.digests {
 			(*positions)[d.sum] = at
 		}
@@ -171,10 +171,10 @@ func Patch(old *Result, q any, difference []byte) (*Result, error) {
 	if in.err != nil {
 		return nil, in.err
 	}
-	if r.seal(digestOf(head)); r.Sum != want {
+	if r.seal(digestOf(head)); r.Checksum != want {
 		return nil, ErrMismatch
 	}
-	rest, err := state.DecodeAnswer(q, head)
+	rest, err := state.DecodeQueryResult(q, head)
 	if err != nil {
 		return nil, err
 	}
@@ -185,7 +185,7 @@ func Patch(old *Result, q any, difference []byte) (*Result, error) {
 
 // add appends an encoded entry.
 func (r *Result) add(encoded []byte) error {
-	value, err := state.DecodeAnswer(&health.ServiceQuery{}, encoded)
+	value, err := state.DecodeQueryResult(&health.ServiceQuery{}, encoded)
 	if err != nil {
 		return err
 	}

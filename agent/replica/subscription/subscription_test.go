@@ -65,7 +65,7 @@ func (p *pair) send(t *testing.T, q, value any) int {
 	if again, err := next.Whole().Encode(); err != nil || !bytes.Equal(again, fromNothing) {
 		t.Fatalf("the whole result has %d bytes (%v), but the difference from nothing has %d", len(again), err, len(fromNothing))
 	}
-	if p.server = next; !reflect.DeepEqual(p.agent.Value, value) || p.agent.Sum != whole.Sum || p.agent.Bytes != next.Bytes {
+	if p.server = next; !reflect.DeepEqual(p.agent.Value, value) || p.agent.Checksum != whole.Checksum || p.agent.Bytes != next.Bytes {
 		t.Fatalf("the copy is %+v, want %+v", p.agent, whole)
 	}
 	return len(difference)
@@ -154,7 +154,7 @@ func TestDifferenceFromAnotherResult(t *testing.T) {
 }
 
 func TestMessages(t *testing.T) {
-	request := &Request{ID: [16]byte{1}, Serial: 2, Remove: []uint64{3, 300}, Add: []Query{{4, "token", []byte("query"), Sum{5}}}}
+	request := &Request{ID: [16]byte{1}, Serial: 2, Remove: []uint64{3, 300}, Add: []Query{{4, "token", []byte("query"), Checksum{5}}}}
 	if got, err := DecodeRequest(request.Encode()); err != nil || !reflect.DeepEqual(got, request) {
 		t.Errorf("got %+v, %v", got, err)
 	}
@@ -188,7 +188,7 @@ func FuzzMessages(f *testing.F) {
 		if halves, other := decodeBatch(1<<10, b[:len(b)/2], b[len(b)/2:]); (err == nil) != (other == nil) || !reflect.DeepEqual(whole, halves) {
 			t.Errorf("one reply gives %v (%v), but two give %v (%v)", whole, err, halves, other)
 		}
-		if r, err := Patch(base, &health.ServiceQuery{}, b); err == nil && r.Sum != Sum(b) {
+		if r, err := Patch(base, &health.ServiceQuery{}, b); err == nil && r.Checksum != Checksum(b) {
 			t.Error("a result with another checksum was accepted")
 		}
 		if r, err := DecodeRequest(b); err == nil && len(r.Encode()) > len(b) {

@@ -28,7 +28,7 @@ type Query struct {
 	// Query is encoded by [state.EncodeQuery].
 	Query []byte
 	// Have is the checksum of the result that the agent has, or zero.
-	Have Sum
+	Have Checksum
 }
 
 // Kind is the kind of an [Event].
@@ -52,7 +52,7 @@ const (
 type Event struct {
 	Kind   Kind
 	Number uint64
-	// Index and Changed are the result's index and last-modified index; see [state.Answer]. Epoch
+	// Index and Changed are the result's index and last-modified index; see [state.QueryResult]. Epoch
 	// changes with each snapshot restore, and Filtered reports that ACLs have removed rows; see
 	// [mvcc.Meta].
 	Index, Changed, Epoch uint64
@@ -134,7 +134,7 @@ func (r *reader) take(n uint64) []byte {
 
 func (r *reader) bytes() []byte { return r.take(r.number()) }
 
-func (r *reader) sum() (s Sum) {
+func (r *reader) sum() (s Checksum) {
 	copy(s[:], r.take(uint64(len(s))))
 	return s
 }

@@ -56,7 +56,7 @@ func TestSaving(t *testing.T) {
 		"a result that changes with its epoch alone": func(f *cacheFixture) {
 			f.want("a b")
 			time.Sleep(saveInterval)
-			f.set(func() { f.instances = "c"; f.meta.Index--; f.meta.Line++ })
+			f.set(func() { f.instances = "c"; f.meta.Index--; f.meta.Epoch++ })
 			time.Sleep(saveInterval)
 			f.fail(errDown)
 			f.crash()

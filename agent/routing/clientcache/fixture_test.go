@@ -224,8 +224,8 @@ func describe(value any, meta mvcc.Meta, err error) string {
 	for _, i := range availableIn(value) {
 		words = append(words, i.target.Node)
 	}
-	if meta.Held > 0 {
-		words = append(words, fmt.Sprintf("(%d held)", meta.Held))
+	if meta.HeldInstances > 0 {
+		words = append(words, fmt.Sprintf("(%d held)", meta.HeldInstances))
 	} else if meta.Cached {
 		words = append(words, "(cached)")
 	}

@@ -82,7 +82,7 @@ type savedItem struct {
 // at a time, so that the memory it needs does not grow with their number. It reorders s.Entries.
 func (s *savedCache) write(w io.Writer) error {
 	for i := range s.Entries {
-		s.Entries[i].size = state.AnswerSize(s.Entries[i].value)
+		s.Entries[i].size = state.QueryResultSize(s.Entries[i].value)
 	}
 	slices.SortFunc(s.Entries, func(a, b savedEntry) int { return cmp.Compare(a.size, b.size) })
 	first, inlineBytes := *s, 0
@@ -123,7 +123,7 @@ func (s *savedCache) write(w io.Writer) error {
 // encode sets Query and Result from q and value.
 func (e *savedEntry) encode() (err error) {
 	if e.Query, err = state.EncodeQuery(e.q); err == nil {
-		e.Result, err = state.EncodeAnswer(e.value)
+		e.Result, err = state.EncodeQueryResult(e.value)
 	}
 	return err
 }
@@ -131,7 +131,7 @@ func (e *savedEntry) encode() (err error) {
 // decode sets q and value from Query and Result, and clears those two fields to free their memory.
 func (e *savedEntry) decode() (err error) {
 	if e.q, err = state.DecodeQuery(e.Query); err == nil {
-		e.value, err = state.DecodeAnswer(e.q, e.Result)
+		e.value, err = state.DecodeQueryResult(e.q, e.Result)
 	}
 	e.Query, e.Result = nil, nil
 	return err

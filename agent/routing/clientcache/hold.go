@@ -191,7 +191,7 @@ func (t *table) publishHold(e *entry) {
 	defer e.notify()
 	h := e.hold
 	shown := slices.DeleteFunc(slices.Clone(h.items), func(i heldItem) bool { return i.down })
-	if len(shown) != h.merged.meta.Held {
+	if len(shown) != h.merged.meta.HeldInstances {
 		t.file.saveSoon()
 	}
 	if len(h.items) == 0 {
@@ -200,9 +200,9 @@ func (t *table) publishHold(e *entry) {
 	}
 	// Give the combined result a lower index than the servers' result. When the cache later returns
 	// the servers' result alone, the index then rises, and blocking queries see a change. Also give
-	// it a random epoch (Line), so that other caches do not confuse the two results.
+	// it a random epoch, so that other caches do not confuse the two results.
 	h.merged = answer{merge(e.value, h.shape, shown), e.meta}
-	h.merged.meta.Index, h.merged.meta.Line, h.merged.meta.Held = max(e.meta.Index, 2)-1, rand.Uint64(), len(shown)
+	h.merged.meta.Index, h.merged.meta.Epoch, h.merged.meta.HeldInstances = max(e.meta.Index, 2)-1, rand.Uint64(), len(shown)
 }
 
 // markDown hides from the result those lost instances that the servers report as down, and shows

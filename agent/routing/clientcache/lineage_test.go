@@ -138,7 +138,7 @@ func TestUndoneTokenKeepsOnlyItsResults(t *testing.T) {
 			f.want("a b (2 held)")
 			f.wantThrough(defaultRead, "denied error")
 			_, meta, _ := f.readThrough(f, defaultRead, web)
-			f.check(meta.Held == 2, "the denial counts %d held instances", meta.Held)
+			f.check(meta.HeldInstances == 2, "the denial counts %d held instances", meta.HeldInstances)
 			f.wantDNS("db", "denied error")
 			f.wantPermissions(mvcc.Denied)
 			if held := f.cache.Status().Held; len(held) != 2 || !held[0].LostToken || time.Until(held[0].Until) != holdLimit {

@@ -142,7 +142,7 @@ func (c *Cache) ReadThrough(ctx context.Context, from Reader, o mvcc.ReadOptions
 }
 
 func (c *Cache) readThrough(ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if state.IsDiscovery(q) && o.Mode != mvcc.Consistent && !o.Past.Asked() {
+	if state.IsDiscovery(q) && o.Mode != mvcc.Consistent && !o.AsOf.Asked() {
 		if key, ok := c.keyOf(o, q); ok && key.datacenter == "" && c.enabled() {
 			a, err := c.discover(ctx, from, o, key, q)
 			return a.value, a.meta, err
@@ -196,7 +196,7 @@ func (c *Cache) discover(ctx context.Context, from Reader, o mvcc.ReadOptions, k
 	case e == nil:
 		return r.answer, err
 	case o.Mode != mvcc.Stale && e.err != nil:
-		return answer{meta: mvcc.Meta{Held: e.served().meta.Held}}, e.err
+		return answer{meta: mvcc.Meta{HeldInstances: e.served().meta.HeldInstances}}, e.err
 	case o.Mode != mvcc.Stale && e.hold != nil:
 		return answer{}, errHeld
 	case o.Mode != mvcc.Stale: // the cache no longer adds lost instances, so read again
@@ -297,7 +297,7 @@ func (c *Cache) answerLocally(ctx context.Context, e *entry, o mvcc.ReadOptions,
 		switch {
 		case err != nil, e.suspect:
 			return answer{}, errAskServers
-		case !waiting, e.hold == nil && e.err == nil, a.meta.Held != before.Held, a.meta.Index > o.Index:
+		case !waiting, e.hold == nil && e.err == nil, a.meta.HeldInstances != before.HeldInstances, a.meta.Index > o.Index:
 			return a, nil
 		}
 		if waiting = c.awaitRefresh(ctx, e, limit); ctx.Err() != nil {

@@ -22,7 +22,7 @@ func TestWhatIsCached(t *testing.T) {
 	}
 	scenarios(t, map[string]func(*cacheFixture){
 		"not other queries":       through(staleRead, &catalog.NodeServices{Node: "a"}),
-		"not point-in-time reads": through(mvcc.ReadOptions{Mode: mvcc.Stale, Past: mvcc.Past{Index: 5}}, web),
+		"not point-in-time reads": through(mvcc.ReadOptions{Mode: mvcc.Stale, AsOf: mvcc.PointInTime{Index: 5}}, web),
 		"not long queries":        through(staleRead, &health.ServiceQuery{Service: strings.Repeat("w", maxKeyBytes)}),
 		"not remote HTTP reads":   through(remoteRead, web),
 		"not while disabled":      func(f *cacheFixture) { f.cache.SetMaxAge(0); through(staleRead, web)(f) },

@@ -256,7 +256,7 @@ func (t *table) store(e *entry, a answer, known verdicts) {
 		t.applyPermissionChange(e.owner, previous.value.(*acl.Granted), a.value.(*acl.Granted))
 	}
 	after := e.served()
-	if !unsaved && after.meta.Index == before.meta.Index && after.meta.Line == before.meta.Line {
+	if !unsaved && after.meta.Index == before.meta.Index && after.meta.Epoch == before.meta.Epoch {
 		return
 	}
 	switch {
@@ -266,7 +266,7 @@ func (t *table) store(e *entry, a answer, known verdicts) {
 	case t.file.isClean() && (unsaved || a.meta.Generation != previous.meta.Generation || !reflect.DeepEqual(before.value, after.value)):
 		t.file.saveSoon()
 	}
-	t.resize(e, state.AnswerSize(after.value))
+	t.resize(e, state.QueryResultSize(after.value))
 }
 
 // newerThan reports whether the entry's result is newer than a response with the given metadata. It

@@ -70,7 +70,7 @@ func (t *table) load(saved *savedCache) {
 	for _, s := range saved.Entries {
 		e := &entry{
 			key: entryKey{queryKey(s.q), s.Datacenter, ownerKey{s.TokenHash, true}}, q: s.q, loaded: true, inDNS: s.InDNS,
-			answer:    answer{s.value, mvcc.Meta{Index: s.Index, Line: rand.Uint64(), Filtered: s.Filtered, Generation: s.Generation}},
+			answer:    answer{s.value, mvcc.Meta{Index: s.Index, Epoch: rand.Uint64(), Filtered: s.Filtered, Generation: s.Generation}},
 			confirmed: t.fromWall(s.Current, 0), used: t.fromWall(s.Used, 0),
 		}
 		if t.entries[e.key] != nil || e.age() > t.maxAge {
@@ -85,7 +85,7 @@ func (t *table) load(saved *savedCache) {
 			o.accepted.advance(origin{generation: s.Accepted, inexact: true})
 		}
 		t.resumeHold(e, s.Held)
-		t.resize(e, state.AnswerSize(s.value))
+		t.resize(e, state.QueryResultSize(s.value))
 	}
 }
 

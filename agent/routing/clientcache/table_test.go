@@ -59,7 +59,7 @@ func TestCapacity(t *testing.T) {
 			bytes := f.limit(4)
 			f.want("a b")
 			s := f.server("")
-			for int64(state.AnswerSize(s.value)) <= bytes/2 {
+			for int64(state.QueryResultSize(s.value)) <= bytes/2 {
 				s.value = append(s.value.([]health.Entry), entriesOn("a")...)
 			}
 			_, _, _ = f.readThrough(s, staleRead, &health.ServiceQuery{Service: "large"})
@@ -179,7 +179,7 @@ func TestEviction(t *testing.T) {
 		"large results count by their size": func(f *cacheFixture) {
 			bytes := f.limit(100)
 			crawl(f, "balancer", "name", 20)
-			for int64(state.AnswerSize(entriesOn(f.instances))) < bytes/5 {
+			for int64(state.QueryResultSize(entriesOn(f.instances))) < bytes/5 {
 				f.instances += " " + f.instances
 			}
 			crawl(f, "crawler", "crawl", 10)

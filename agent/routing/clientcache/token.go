@@ -174,8 +174,8 @@ func (t *table) applyPermissionChange(o *owner, before, after *acl.Granted) {
 	if reflect.DeepEqual(&redated, after) {
 		return
 	}
-	had, errBefore := before.Asker()
-	has, errAfter := after.Asker()
+	had, errBefore := before.Authorizer()
+	has, errAfter := after.Authorizer()
 	withdrawn := func(r acl.Resource, name string) bool {
 		return errBefore != nil || errAfter != nil || (had.Check(r, name, acl.Read) == nil && has.Check(r, name, acl.Read) != nil)
 	}

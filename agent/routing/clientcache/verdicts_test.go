@@ -46,7 +46,7 @@ func TestVerdicts(t *testing.T) {
 			_, _, _ = f.read(staleRead, new(catalog.Services))
 			f.wipe("", nil)
 			_, meta, _ := f.read(staleRead, new(catalog.Services))
-			f.check(meta.Held == 1 && len(sent[held](f)) == 0, "%d names are held, or the servers were asked", meta.Held)
+			f.check(meta.HeldInstances == 1 && len(sent[held](f)) == 0, "%d names are held, or the servers were asked", meta.HeldInstances)
 			f.check(len(f.cache.Status().Held) == 0, "the status lists a name as an instance")
 			f.fail(errNoToken)
 			f.wipe("", errNoToken)

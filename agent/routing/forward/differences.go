@@ -30,9 +30,9 @@ func (s *Store) wantsDifferences(r rpc.QueryRequest, q any, had *response) bool 
 // The server performs the same read as for fetch, so the result is just as consistent.
 func (s *Store) fetchDifferences(ctx context.Context, r rpc.QueryRequest, q any, had *response) (answer, error) {
 	var base *subscription.Result
-	var have subscription.Sum
+	var have subscription.Checksum
 	if had != nil && had.base != nil {
-		base, have = had.base, had.base.Sum
+		base, have = had.base, had.base.Checksum
 	}
 	call, request := method.Differences, r
 	if state.HasListDiffs(q) {

@@ -73,9 +73,9 @@ func (g *generationWatch) context() context.Context {
 	return g.lifetime
 }
 
-// FollowGeneration calls changed whenever a response shows that the servers were replaced or
+// WatchGeneration calls changed whenever a response shows that the servers were replaced or
 // recovered, until ctx is done.
-func (s *Store) FollowGeneration(ctx context.Context, changed func()) error {
+func (s *Store) WatchGeneration(ctx context.Context, changed func()) error {
 	for generation := s.generation.context(); ; changed() {
 		select {
 		case <-ctx.Done():

@@ -46,12 +46,12 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	switch {
 	case subscribed:
 		a, err = s.await(ctx, o, q, query)
-	case o.Index == 0 && len(query)+len(o.Token) <= maxSharedQuery && !o.Past.Asked():
+	case o.Index == 0 && len(query)+len(o.Token) <= maxSharedQuery && !o.AsOf.Asked():
 		a, err = s.group(o, query).Do(ctx)
 	default:
 		a, err = s.fetchInGeneration(ctx, o, q, query)
 	}
-	if !o.Past.Asked() {
+	if !o.AsOf.Asked() {
 		s.generation.note(a.meta)
 	}
 	if err == nil {
@@ -85,7 +85,7 @@ func (s *Store) group(o mvcc.ReadOptions, query []byte) *coalesce.Group[answer] 
 func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []byte) (answer, error) {
 	r := rpc.QueryRequest{From: s.ID, Token: o.Token, Options: o, Short: o.Index == 0, Sharing: rpc.ShareDecoded, Query: query}
 	var had *response
-	keep := state.ClientCacheable(q) && !o.Past.Asked()
+	keep := state.ClientCacheable(q) && !o.AsOf.Asked()
 	if keep {
 		if had = s.lastResponse(q, query, o.Token); had != nil {
 			r.Have = had.stamp
@@ -120,10 +120,10 @@ func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 // is shared, Decode sets [mvcc.Meta.Pin] in the reply.
 func Decode(q any, reply *rpc.Reply) (any, error) {
 	if reply.Large == nil {
-		return state.DecodeAnswer(q, reply.Body)
+		return state.DecodeQueryResult(q, reply.Body)
 	}
 	reply.Meta.Pin = reply.Large
-	return reply.Large.Decode(func(body io.Reader) (any, error) { return state.ReadAnswer(q, body, reply.Size()) })
+	return reply.Large.Decode(func(body io.Reader) (any, error) { return state.ReadQueryResult(q, body, reply.Size()) })
 }
 
 // Elsewhere sends a point-in-time read to each of the other servers in turn, until one of them has

@@ -56,7 +56,7 @@ func (s *Store) keepResponse(q any, r rpc.QueryRequest, reply *rpc.Reply, decode
 		s.cacheOf(q).Delete(key)
 		key = responseKey{query: key.query}
 	}
-	stamp := rpc.Stamp{Index: reply.Meta.Index, Line: reply.Meta.Line}
+	stamp := rpc.Stamp{Index: reply.Meta.Index, Epoch: reply.Meta.Epoch}
 	_, isKey := q.(*kv.Get) // a key's TTL can change without a change of its index
 	kept, err := s.cacheOf(q).Build(key, func(kept *response) bool { return kept.stamp == stamp && !isKey }, func() (*response, int, error) {
 		decoded, size, err := decode()
@@ -64,7 +64,7 @@ func (s *Store) keepResponse(q any, r rpc.QueryRequest, reply *rpc.Reply, decode
 			return nil, 0, err
 		}
 		decoded.stamp = stamp
-		if state.Mortal(decoded.value) {
+		if state.HasTTL(decoded.value) {
 			size = math.MaxInt // too large for any cache, so it is not stored
 		}
 		return decoded, size, nil

@@ -28,7 +28,7 @@ func (c countingCaller) Query(ctx context.Context, _ string, _ *rpc.QueryRequest
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	body, err := state.EncodeAnswer(&kv.Entry{Key: "k", ModifyIndex: n})
+	body, err := state.EncodeQueryResult(&kv.Entry{Key: "k", ModifyIndex: n})
 	if err != nil {
 		return err
 	}

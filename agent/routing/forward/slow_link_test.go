@@ -46,7 +46,7 @@ func (c slowLink) Query(ctx context.Context, _ string, r *rpc.QueryRequest, each
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	body, _ := state.EncodeAnswer([]string{"a"})
+	body, _ := state.EncodeQueryResult([]string{"a"})
 	return each(rpc.Reply{Body: body})
 }
 

@@ -225,7 +225,7 @@ func (b *subscriber) offer(m *member) subscription.Query {
 	m.number, b.byNumber[b.numbered] = b.numbered, m
 	q := subscription.Query{Number: m.number, Token: m.token, Query: []byte(m.query)}
 	if m.result != nil {
-		q.Have = m.result.Sum
+		q.Have = m.result.Checksum
 	}
 	return q
 }
@@ -291,20 +291,20 @@ func (b *subscriber) change(m *member, e subscription.Event) {
 		b.end(m, errDeclined)
 		return
 	}
-	before, differs := b.bytes, (m.result != nil && result.Sum != m.result.Sum) || e.Filtered != m.event.Filtered
+	before, differs := b.bytes, (m.result != nil && result.Checksum != m.result.Checksum) || e.Filtered != m.event.Filtered
 	if b.setResult(m, result); b.bytes > b.maxBytes() && b.bytes > before {
 		b.end(m, errDeclined)
 		return
 	}
 	if (m.event.Kind != 0 && differs && (e.Changed == m.event.Changed || (e.Changed > m.event.Changed && e.Changed <= m.confirmedIndex))) ||
-		(e.Changed == m.newest && result.Sum != m.newestSum) {
+		(e.Changed == m.newest && result.Checksum != m.newestSum) {
 		m.revisions++
 	}
 	if differ(m.status.Generation, b.status.Generation) { // indexes of different generations are unrelated
 		m.revisions, m.newest, m.confirmedIndex = m.revisions+1, 0, 0
 	}
 	if e.Changed >= m.newest {
-		m.newest, m.newestSum = e.Changed, result.Sum
+		m.newest, m.newestSum = e.Changed, result.Checksum
 	}
 	e.Parts = nil
 	m.event, m.status, m.current = e, b.status, true

@@ -91,7 +91,7 @@ type member struct {
 	// without a new index, which happens when the token's permissions change or the servers are
 	// replaced.
 	newest    uint64
-	newestSum subscription.Sum
+	newestSum subscription.Checksum
 	revisions int
 	// confirmedIndex helps when a reader's index is higher than the result's own index, as happens
 	// with an empty result. It is the highest such reader's index at which the server has confirmed
@@ -133,7 +133,7 @@ func (s *Store) Renew() {
 // subscribes reports whether a read is served from the subscription. A read with a MaxStale limit
 // is not, because the agent knows the server's lag only as of the last batch of events.
 func (s *Store) subscribes(o mvcc.ReadOptions, q any) bool {
-	return s.subscriber != nil && o.Index > 0 && o.Mode == mvcc.Stale && o.MaxStale == 0 && !o.Past.Asked() && state.Subscribable(q)
+	return s.subscriber != nil && o.Index > 0 && o.Mode == mvcc.Stale && o.MaxStale == 0 && !o.AsOf.Asked() && state.Subscribable(q)
 }
 
 // await serves a blocking query from the subscription. If that is not possible, it sends the query
@@ -193,7 +193,7 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 			return answer{meta: m.status}, m.err
 		case m.current && (news || m.revisions != revisions || b.lags != lags || (serial > 0 && b.confirmed >= serial)):
 			meta := b.status
-			meta.Index, meta.Line, meta.Filtered, m.delivered = m.event.Index, m.event.Epoch, m.event.Filtered, m.revisions
+			meta.Index, meta.Epoch, meta.Filtered, m.delivered = m.event.Index, m.event.Epoch, m.event.Filtered, m.revisions
 			if meta.Index < o.Index && serial > 0 && b.confirmed >= serial && b.confirmedIndex >= o.Index {
 				meta.Index, m.confirmedIndex = o.Index, max(m.confirmedIndex, o.Index)
 			}

@@ -99,7 +99,7 @@ func (w *fakeWAN) Apply(ctx context.Context, id string, _ *rpc.ApplyRequest) ([]
 func (w *fakeWAN) Query(ctx context.Context, id string, q *rpc.QueryRequest, each func(rpc.Reply) error) (err error) {
 	probe, reply := q.Query[0] == method.Probe.Number, rpc.Reply{Meta: mvcc.Meta{KnownLeader: true}}
 	if err = w.deliver(ctx, id, probe); err == nil && !probe {
-		reply.Body, err = state.EncodeAnswer(w.serve(ctx, q))
+		reply.Body, err = state.EncodeQueryResult(w.serve(ctx, q))
 	}
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return err

@@ -123,7 +123,7 @@ func (d *detour) elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) *read
 	if o.Mode != mvcc.Stale || !d.outdated() || d.Trusted() != nil {
 		return nil
 	}
-	if d.covers(q) && !o.Past.Asked() {
+	if d.covers(q) && !o.AsOf.Asked() {
 		o.Index, o.Wait = 0, 0
 		return d.ask(ctx, o, q)
 	}

@@ -52,17 +52,17 @@ func (s *Store) Authorize(token string, q any) error {
 	if err := s.rejectRecovery(token); err != nil {
 		return err
 	}
-	_, err := s.config.Replica.Rights.Read(s.Latest(), token, q)
+	_, err := s.config.Replica.Enforcer.Read(s.Latest(), token, q)
 	return err
 }
 
 // Resolve returns the permissions of a token, or nil if ACLs are disabled. It returns a different
 // pointer whenever the permissions have changed.
-func (s *Store) Resolve(token string) (*acl.Asker, error) {
-	if err := s.rejectRecovery(token); err != nil || s.config.Rights == nil {
+func (s *Store) Resolve(token string) (*acl.Authorizer, error) {
+	if err := s.rejectRecovery(token); err != nil || s.config.Enforcer == nil {
 		return nil, err
 	}
-	return s.config.Rights.Asker(s.Latest(), token)
+	return s.config.Enforcer.Authorizer(s.Latest(), token)
 }
 
 // Znodes returns the znode permissions of a token. ACLs must be enabled. Unless wait is set, it fails
@@ -72,9 +72,9 @@ func (s *Store) Znodes(token string, wait bool) (enforce.Znodes, error) {
 		return enforce.Znodes{}, err
 	}
 	if wait {
-		return s.config.Rights.Znodes(s.Latest(), token)
+		return s.config.Enforcer.Znodes(s.Latest(), token)
 	}
-	return s.config.Rights.ZnodesNow(s.Latest(), token)
+	return s.config.Enforcer.ZnodesNow(s.Latest(), token)
 }
 
 // Secret returns the secret of the token with an accessor ID, or "" if there is none.

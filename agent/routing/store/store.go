@@ -33,15 +33,15 @@ type Config struct {
 
 	// Tokens holds the agent's own tokens. It is nil if ACLs are disabled.
 	Tokens *tokens.Tokens
-	// Rights resolves tokens on a server.
-	Rights *enforce.Rights
+	// Enforcer resolves tokens on a server.
+	Enforcer *enforce.Enforcer
 	// Down configures how a client agent resolves tokens while it cannot reach any server.
 	Down access.Down
 
 	// Took records the duration of a query under a metric name.
 	Took func(metric string, began time.Time)
-	// Copies receives the metrics of a client agent's caches.
-	Copies *clientcache.Counts
+	// CacheCounts receives the metrics of a client agent's caches.
+	CacheCounts *clientcache.Counts
 	// Cache configures the discovery cache of a client agent.
 	Cache clientcache.Config
 	// Now returns the wall-clock time.
@@ -76,7 +76,7 @@ func New(ctx context.Context, c Config) *Store {
 		s.detour = &detour{Store: c.Replica, life: ctx, others: c.Forward, acls: c.Tokens != nil}
 		s.backend, s.cached, s.discovery = s.detour, s, forward.Settled{From: s, Servers: c.Forward}
 		if c.Tokens != nil {
-			s.access = access.Server(c.Node, c.Tokens.Recovery, s, c.Replica.View, c.Rights)
+			s.access = access.Server(c.Node, c.Tokens.Recovery, s, c.Replica.View, c.Enforcer)
 		}
 		return s
 	}
@@ -85,7 +85,7 @@ func New(ctx context.Context, c Config) *Store {
 	if c.Tokens != nil {
 		c.Cache.OwnTokens = func() []string { return slices.Compact([]string{c.Tokens.DNS(), c.Tokens.Agent()}) }
 	}
-	s.cache = clientcache.New(ctx, servers, c.Forward.AsSubscribed(), c.Copies, c.Cache)
+	s.cache = clientcache.New(ctx, servers, c.Forward.AsSubscribed(), c.CacheCounts, c.Cache)
 	s.backend, s.cached, s.discovery = c.Forward, s.cache, through{s.cache, servers}
 	if c.Tokens != nil {
 		s.access = access.Client(c.Cache.Caches, c.Node, c.Tokens.Recovery, s, s.cache, c.Down, c.Now)

@@ -73,9 +73,9 @@ func (r *QueryRequest) progress() {
 	}
 }
 
-// Stamp identifies a version of a query's result on one server, by the index and the epoch (Line)
+// Stamp identifies a version of a query's result on one server, by the index and the epoch (Epoch)
 // of its [mvcc.Meta]. While both numbers are unchanged, the result is unchanged.
-type Stamp struct{ Index, Line uint64 }
+type Stamp struct{ Index, Epoch uint64 }
 
 // Reply is one response to a query.
 type Reply struct {

@@ -149,7 +149,7 @@ func TestApply(t *testing.T) {
 
 func TestQuery(t *testing.T) {
 	options := mvcc.ReadOptions{Datacenter: "dc2", Mode: 2, MaxStale: 5 * time.Second, Index: 1 << 40, Wait: time.Minute}
-	meta := mvcc.Meta{Index: 1 << 50, Line: 1 << 63, KnownLeader: true, LastContact: time.Millisecond, Mode: 1, Filtered: true}
+	meta := mvcc.Meta{Index: 1 << 50, Epoch: 1 << 63, KnownLeader: true, LastContact: time.Millisecond, Mode: 1, Filtered: true}
 	var got QueryRequest
 	n := start(t, handler{query: func(_ context.Context, r *QueryRequest, send func(Reply) error) error {
 		got = *r
@@ -748,7 +748,7 @@ func FuzzDecodeReply(f *testing.F) {
 	f.Add([]byte(encodeError(errorCoded, mvcc.NoLeader, "No cluster leader").Materialize()))
 	f.Add([]byte(encodeError(errorDeadline, 0, "").Materialize()))
 	f.Add([]byte{wireFormat, replyPart, 1})
-	a := answer{mvcc.Meta{Index: 9, Line: 1 << 63, KnownLeader: true, LastContact: 3, Mode: 1}, true, true, Digest{1}}
+	a := answer{mvcc.Meta{Index: 9, Epoch: 1 << 63, KnownLeader: true, LastContact: 3, Mode: 1}, true, true, Digest{1}}
 	whole, _ := a.append(nil, 3, MaxMessageBytes)
 	f.Add(append(whole, "abc"...))
 	cut, first := a.append(nil, 1<<20, 100)

@@ -101,7 +101,7 @@ func (d Dialer) dialOnce(ctx context.Context, protocol byte, id string, timeout 
 	opening := time.Since(began)
 	ctx, cancel := context.WithDeadline(ctx, began.Add(timeout+handshakeRoundTrips*opening))
 	defer cancel()
-	h := hello{protocol: protocol, form: FormPlain, target: id}
+	h := hello{protocol: protocol, form: FormatPlain, target: id}
 	if d.Cluster != nil {
 		h.cluster = d.Cluster()
 	}
@@ -171,7 +171,7 @@ func exchangeHello(conn net.Conn, h hello) error {
 		return nil
 	}
 	refusal := &Refusal{
-		Status: Status(status[0]), Address: address, Protocol: h.protocol, Form: h.form,
+		Status: Status(status[0]), Address: address, Protocol: h.protocol, Format: h.form,
 		WantCluster: h.cluster, WantID: h.target,
 	}
 	var err error

@@ -32,10 +32,10 @@ const (
 // These are the formats of a hello and of the data after it. The numbers are part of the wire
 // format, and must never be changed or reused.
 const (
-	// FormPlain is the hello that the package comment describes, followed by the protocol's data
+	// FormatPlain is the hello that the package comment describes, followed by the protocol's data
 	// without further framing.
-	FormPlain byte = 1
-	// formKeyed is FormPlain with a [keyProof] after the hello, and another after its acceptance.
+	FormatPlain byte = 1
+	// formKeyed is FormatPlain with a [keyProof] after the hello, and another after its acceptance.
 	formKeyed byte = 2
 )
 
@@ -52,8 +52,8 @@ const (
 	StatusWrongTarget Status = 3
 	// StatusUnknownProtocol means that the server does not know the requested protocol.
 	StatusUnknownProtocol Status = 4
-	// StatusUnknownForm means that the server does not know the format of the hello.
-	StatusUnknownForm Status = 5
+	// StatusUnknownFormat means that the server does not know the format of the hello.
+	StatusUnknownFormat Status = 5
 	// StatusNotServed means that the server knows the protocol, but does not currently serve it.
 	StatusNotServed Status = 6
 	// StatusBusy means that the server has too many new connections to handle.
@@ -85,7 +85,7 @@ func (s Status) String() string {
 		return "wrong target"
 	case StatusUnknownProtocol:
 		return "unknown protocol"
-	case StatusUnknownForm:
+	case StatusUnknownFormat:
 		return "unknown handshake format"
 	case StatusNotServed:
 		return "protocol not served"
@@ -133,7 +133,7 @@ func (h hello) append(b []byte) []byte {
 // refusal returns the error for a refusal of h that the server at address has not sent in the usual
 // format, and that therefore lacks the server's identity.
 func (h hello) refusal(status Status, address string) *Refusal {
-	return &Refusal{Status: status, Address: address, Protocol: h.protocol, Form: h.form, WantCluster: h.cluster, WantID: h.target, HaveID: h.target}
+	return &Refusal{Status: status, Address: address, Protocol: h.protocol, Format: h.form, WantCluster: h.cluster, WantID: h.target, HaveID: h.target}
 }
 
 // readHello reads exactly one hello from r, without reading ahead. If the format is unknown, it
@@ -144,7 +144,7 @@ func readHello(r io.Reader) (hello, error) {
 		return hello{}, fmt.Errorf("cannot read the handshake: %w", err)
 	}
 	h := hello{protocol: head[0], form: head[1]}
-	if h.form != FormPlain && h.form != formKeyed {
+	if h.form != FormatPlain && h.form != formKeyed {
 		return h, errUnknownForm
 	}
 	var err error
@@ -205,8 +205,8 @@ type Refusal struct {
 	Status Status
 	// Address is the address that was dialed.
 	Address string
-	// Protocol and Form are the protocol and the hello format that the dialer requested.
-	Protocol, Form byte
+	// Protocol and Format are the protocol and the hello format that the dialer requested.
+	Protocol, Format byte
 	// WantCluster is the dialer's cluster ID, and WantID is the node ID that it tried to reach.
 	WantCluster [16]byte
 	WantID      string
@@ -225,8 +225,8 @@ func (r *Refusal) Error() string {
 		return fmt.Sprintf("%s: it is node %q, expected node %q", text, r.HaveID, r.WantID)
 	case StatusUnknownProtocol, StatusNotServed:
 		return fmt.Sprintf("%s: protocol %d was requested", text, r.Protocol)
-	case StatusUnknownForm:
-		return fmt.Sprintf("%s: format %d was used", text, r.Form)
+	case StatusUnknownFormat:
+		return fmt.Sprintf("%s: format %d was used", text, r.Format)
 	}
 	return text
 }

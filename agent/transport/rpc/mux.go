@@ -388,7 +388,7 @@ func (m *Mux) queueOf(protocol byte) *queue {
 func (m *Mux) checkHello(h hello, err error) Status {
 	switch {
 	case errors.Is(err, errUnknownForm):
-		return StatusUnknownForm
+		return StatusUnknownFormat
 	case err != nil:
 		return StatusMalformed
 	case h.protocol == protocolFrames:

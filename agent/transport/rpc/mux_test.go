@@ -192,7 +192,7 @@ func TestRawHello(t *testing.T) {
 		sends []byte
 		want  []byte
 	}{
-		{"unknown form", []byte{1, 77, 1, 2, 3}, appendIdentity([]byte{byte(StatusUnknownForm)}, blue, "a")},
+		{"unknown form", []byte{1, 77, 1, 2, 3}, appendIdentity([]byte{byte(StatusUnknownFormat)}, blue, "a")},
 		{"empty node ID", append([]byte{1, 1}, make([]byte, 17)...), appendIdentity([]byte{byte(StatusMalformed)}, blue, "a")},
 		{"cut short", []byte{1, 1, 0}, appendIdentity([]byte{byte(StatusMalformed)}, blue, "a")},
 		{"nothing", nil, nil},
@@ -332,7 +332,7 @@ func TestSlowHellos(t *testing.T) {
 		}
 		synctest.Wait()
 		conn := listener.dial()
-		if err := exchangeHello(conn, hello{protocol: ProtocolRaft, form: FormPlain, cluster: blue, target: "a"}); err != nil {
+		if err := exchangeHello(conn, hello{protocol: ProtocolRaft, form: FormatPlain, cluster: blue, target: "a"}); err != nil {
 			t.Errorf("after the slow ones were gone: %v", err)
 		}
 		echo(t, m, conn)
@@ -369,7 +369,7 @@ func TestStalledAddressLeavesRoomForOthers(t *testing.T) {
 			stalled := dial(1)
 			go func() { _, _ = io.Copy(io.Discard, stalled) }()
 		}
-		h := hello{protocol: ProtocolRaft, form: FormPlain, cluster: blue, target: "a"}
+		h := hello{protocol: ProtocolRaft, form: FormatPlain, cluster: blue, target: "a"}
 		if err := exchangeHello(dial(2), h); err != nil {
 			t.Errorf("another address was refused: %v", err)
 		}
@@ -383,7 +383,7 @@ func TestNobodyAccepts(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- m.Run(ctx) }()
-		h := hello{protocol: ProtocolRaft, form: FormPlain, target: "a"}
+		h := hello{protocol: ProtocolRaft, form: FormatPlain, target: "a"}
 		for range AcceptBacklog {
 			if err := exchangeHello(listener.dial(), h); err != nil {
 				t.Fatal(err)
@@ -401,8 +401,8 @@ func TestNobodyAccepts(t *testing.T) {
 }
 
 func FuzzReadHello(f *testing.F) {
-	f.Add(hello{protocol: ProtocolRaft, form: FormPlain, cluster: blue, target: "a"}.append(nil))
-	f.Add(hello{protocol: 9, form: FormPlain, target: strings.Repeat("x", 255)}.append(nil))
+	f.Add(hello{protocol: ProtocolRaft, form: FormatPlain, cluster: blue, target: "a"}.append(nil))
+	f.Add(hello{protocol: 9, form: FormatPlain, target: strings.Repeat("x", 255)}.append(nil))
 	f.Add(hello{protocol: ProtocolCalls, form: formKeyed, target: "a", proof: keyProof{1, 2}}.append(nil))
 	f.Add([]byte{1, 3})
 	f.Add(append([]byte{1, 1}, make([]byte, 17)...))
@@ -412,7 +412,7 @@ func FuzzReadHello(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if (h.form != FormPlain && h.form != formKeyed) || h.target == "" {
+		if (h.form != FormatPlain && h.form != formKeyed) || h.target == "" {
 			t.Fatalf("accepted %+v", h)
 		}
 		if used := data[:len(data)-r.Len()]; !bytes.Equal(h.append(nil), used) {

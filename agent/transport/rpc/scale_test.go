@@ -57,7 +57,7 @@ func TestServersConnectWhileHandshakesAreFull(t *testing.T) {
 		}
 		synctest.Wait()
 		server.Store(true)
-		if err := exchangeHello(listener.dial(), hello{protocol: ProtocolRaft, form: FormPlain, target: "a"}); err != nil {
+		if err := exchangeHello(listener.dial(), hello{protocol: ProtocolRaft, form: FormatPlain, target: "a"}); err != nil {
 			t.Error(err)
 		}
 	})

@@ -257,7 +257,7 @@ func clientTLS(ctx context.Context, conn net.Conn, c *tls.Config, h hello) (net.
 	if answer, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		// The server has responded in plain text, so the first byte is the Status of a refusal.
 		status := Status(answer.RecordHeader[0])
-		if status == StatusUnknownForm { // the response of a release without TLS support
+		if status == StatusUnknownFormat { // the response of a release without TLS support
 			status = StatusNoTLS
 		}
 		return nil, h.refusal(status, address)

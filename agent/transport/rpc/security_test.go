@@ -33,7 +33,7 @@ func TestServersWithoutTLS(t *testing.T) {
 			return
 		}
 		_, _ = conn.Read(make([]byte, 2048))
-		_, _ = conn.Write(appendIdentity([]byte{byte(StatusUnknownForm)}, blue, "a"))
+		_, _ = conn.Write(appendIdentity([]byte{byte(StatusUnknownFormat)}, blue, "a"))
 		_ = conn.Close()
 	}()
 	for name, address := range map[string]string{"now": serve(t, blue).cfg.Listener.Addr().String(), "the first release": old.Addr().String()} {

@@ -161,9 +161,9 @@ func (r *request) append(b []byte, query bool, body, room int) (out []byte, firs
 		if r.have != (Stamp{}) {
 			b[start+1] |= requestHave
 			b = binary.AppendUvarint(b, r.have.Index)
-			b = binary.AppendUvarint(b, r.have.Line)
+			b = binary.AppendUvarint(b, r.have.Epoch)
 		}
-		if past := r.options.Past; past.Asked() {
+		if past := r.options.AsOf; past.Asked() {
 			b[start+1] |= requestPast
 			b = binary.AppendUvarint(b, past.Index)
 			b = binary.AppendUvarint(b, uint64(past.At))
@@ -315,10 +315,10 @@ func decodeRequest(data []byte, beyond int, query bool, knownFrom string) (q req
 		q.options.Wait = r.duration()
 		q.options.Datacenter = q.datacenter
 		if flags&requestHave != 0 {
-			q.have = Stamp{Index: r.uvarint(), Line: r.uvarint()}
+			q.have = Stamp{Index: r.uvarint(), Epoch: r.uvarint()}
 		}
 		if flags&requestPast != 0 {
-			q.options.Past = mvcc.Past{Index: r.uvarint(), At: int64(r.uvarint())}
+			q.options.AsOf = mvcc.PointInTime{Index: r.uvarint(), At: int64(r.uvarint())}
 		}
 	}
 	total = r.length(flags&requestSplit != 0, MaxRequestBytes)
@@ -411,7 +411,7 @@ func (a *answer) append(b []byte, body, room int) (out []byte, first int) {
 	start := len(b)
 	b = append(b, wireFormat, replyAnswer, flags, mode)
 	b = binary.AppendUvarint(b, a.meta.Index)
-	b = binary.AppendUvarint(b, a.meta.Line)
+	b = binary.AppendUvarint(b, a.meta.Epoch)
 	b = appendDuration(b, a.meta.LastContact)
 	if a.meta.Generation.Known {
 		b = appendGeneration(b, a.meta)
@@ -457,7 +457,7 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 		mode := r.byte()
 		p.meta.Mode, p.meta.Filtered = mvcc.Mode(mode&^(modeFiltered|modeDigest)), mode&modeFiltered != 0
 		p.meta.Index = r.uvarint()
-		p.meta.Line = r.uvarint()
+		p.meta.Epoch = r.uvarint()
 		p.meta.LastContact = r.duration()
 		if flags&answerGeneration != 0 {
 			p.meta.Generation, p.meta.Lineage = r.generation(flags)

@@ -15,13 +15,13 @@ import (
 	"github.com/muster-sd/muster/internal/testenv"
 )
 
-// asker submits remote execution jobs through an agent's HTTP API, as any client could.
-type asker struct {
+// authorizer submits remote execution jobs through an agent's HTTP API, as any client could.
+type authorizer struct {
 	*testing.T
 	agent *agenttest.Agent
 }
 
-func (a asker) do(method, path, body string) string {
+func (a authorizer) do(method, path, body string) string {
 	a.Helper()
 	status, text, err := a.agent.Do(a.Context(), method, path, strings.NewReader(body))
 	if err != nil || status != http.StatusOK && status != http.StatusNotFound {
@@ -31,7 +31,7 @@ func (a asker) do(method, path, body string) string {
 }
 
 // send submits a job, and returns the prefix of the job's keys and its session.
-func (a asker) send(job string) (root, session string) {
+func (a authorizer) send(job string) (root, session string) {
 	a.Helper()
 	var created struct{ ID string }
 	if err := json.Unmarshal([]byte(a.do("PUT", "/v1/session/create", `{"Behavior":"delete","TTL":"60s"}`)), &created); err != nil {
@@ -43,7 +43,7 @@ func (a asker) send(job string) (root, session string) {
 	return e.Root(), e.Session
 }
 
-func (a asker) fire(e remoteexec.Event) {
+func (a authorizer) fire(e remoteexec.Event) {
 	a.Helper()
 	payload, err := json.Marshal(e)
 	if err != nil {
@@ -54,7 +54,7 @@ func (a asker) fire(e remoteexec.Event) {
 
 // await waits until the node n1 has written a key under the job's prefix, and returns the key's
 // value.
-func (a asker) await(root, key string) (value string) {
+func (a authorizer) await(root, key string) (value string) {
 	a.Helper()
 	agenttest.Eventually(a.T, "the node writes "+key, func() error {
 		if !slices.Contains(a.keys(root), root+"n1/"+key) {
@@ -65,7 +65,7 @@ func (a asker) await(root, key string) (value string) {
 	return a.do("GET", "/v1/kv/"+root+"n1/"+key+"?raw", "")
 }
 
-func (a asker) keys(root string) (keys []string) {
+func (a authorizer) keys(root string) (keys []string) {
 	a.Helper()
 	if text := a.do("GET", "/v1/kv/"+root+"?keys", ""); text != "" {
 		if err := json.Unmarshal([]byte(text), &keys); err != nil {
@@ -78,7 +78,7 @@ func (a asker) keys(root string) (keys []string) {
 func TestJobs(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	a := asker{t, agenttest.Start(t, agenttest.HCL("disable_remote_exec = false"))}
+	a := authorizer{t, agenttest.Start(t, agenttest.HCL("disable_remote_exec = false"))}
 	script := func(text string) string {
 		return `{"Script":"` + base64.StdEncoding.EncodeToString([]byte(text)) + `"}`
 	}

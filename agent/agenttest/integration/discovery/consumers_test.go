@@ -159,7 +159,7 @@ func testConsumerChannels(t *testing.T) {
 	watchAs(t, lb, "watch-catalog", "/v1/catalog/service/web?stale")
 	watchAs(t, lb, "watch-empty", "/v1/health/service/web?stale&tag=x")
 	watchAs(t, s, "watch-local", "/v1/catalog/service/web?")
-	stream := integration.FollowChanges(t, lb, "health=web&passing", "", "")
+	stream := integration.WatchChanges(t, lb, "health=web&passing", "", "")
 	go func() { _, _ = io.Copy(io.Discard, stream.Body) }()
 	watchers := []string{"current c1 HTTP watch ", "current c1 HTTP watch-catalog", "current c1 HTTP watch-empty", "current c1 HTTP stream", "current s1 HTTP watch-local"}
 	pollers := func(state string) []string {

@@ -72,7 +72,7 @@ func testWatchKeepsHeldInstances(t *testing.T, key string) {
 		follow := func() (results string) {
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
-			_ = follower.Follow(ctx, func(c watch.Change) error { results += string(c.Data) + "\n"; return nil }, func(error) {})
+			_ = follower.Watch(ctx, func(c watch.Change) error { results += string(c.Data) + "\n"; return nil }, func(error) {})
 			return results
 		}
 		if got := follow(); !strings.Contains(got, "old-host") {

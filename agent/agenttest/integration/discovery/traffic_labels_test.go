@@ -60,7 +60,7 @@ func testWeightLabels(t *testing.T) {
 	if status, text, err := a.Do(t.Context(), "POST", "/v1/query", strings.NewReader(`{"Name": "q", "Service": {"Service": "web"}}`)); status != 200 {
 		t.Fatal(text, err)
 	}
-	stream, streamed := integration.FollowChanges(t, a, "health=web", "", ""), integration.StreamState{}
+	stream, streamed := integration.WatchChanges(t, a, "health=web", "", ""), integration.StreamState{}
 	awaitStream := func() {
 		var current any
 		for get(path, &current); !maps.Equal(streamed["health=web"], integration.RowsByName("health=web", current)); {
@@ -100,7 +100,7 @@ func testWeightLabels(t *testing.T) {
 	if status != 400 || !strings.Contains(text, "would hide the tag") {
 		t.Errorf("a rule for a tag that the inherited prefix hides: %d %s", status, text)
 	}
-	stream, streamed = integration.FollowChanges(t, a, "health=web", "", ""), integration.StreamState{}
+	stream, streamed = integration.WatchChanges(t, a, "health=web", "", ""), integration.StreamState{}
 	awaitStream()
 	expect(path+"?passing", 1, 19)
 	expect(path+"?filter="+url.QueryEscape("Service.Port != 2"), 1, 19)

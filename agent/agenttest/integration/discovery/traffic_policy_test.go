@@ -37,7 +37,7 @@ func testTrafficPolicy(t *testing.T) {
 			`{"Name": "web", "ID": "web-%d", "Port": %d, "Tags": [%q], "Weights": {"Passing": 10, "Warning": 1}, "Check": {"TTL": "1h", "Status": "passing"}}`, id, port, tag))
 	}
 	const passing = "/v1/health/service/web?passing"
-	stream, streamed, index := integration.FollowChanges(t, client, "health=web&passing", "", ""), integration.StreamState{}, "0"
+	stream, streamed, index := integration.WatchChanges(t, client, "health=web&passing", "", ""), integration.StreamState{}, "0"
 	expect := func(want, fromQuery integration.PortWeights, failOpen string) {
 		t.Helper()
 		send("GET", passing+"&index="+index, "") // blocks unless the index has moved

@@ -19,7 +19,7 @@ func testStreamsEndWithTheirRights(t *testing.T) {
 	a.Put(t, "/v1/kv/app/a", "one")
 	index := func() string { _, _, i := askAs(t, a, "/v1/kv/app/a?token="+integration.ManagementToken); return i }()
 	token := integration.Grant(t, a, 1, `key_prefix "app/" { policy = "read" } node_prefix "" { policy = "read" }`)
-	s := integration.FollowChanges(t, a, "prefix=&nodes", "", token)
+	s := integration.WatchChanges(t, a, "prefix=&nodes", "", token)
 	keys, _ := s.Next()
 	nodes, _ := s.Next()
 	if keys.Name != "state" || !strings.Contains(fmt.Sprint(keys.Data.Value), "app/a") || nodes.Name != "state" {
@@ -35,7 +35,7 @@ func testStreamsEndWithTheirRights(t *testing.T) {
 	if e, ok := s.Next(); ok {
 		t.Errorf("the stream goes on with %+v", e)
 	}
-	s = integration.FollowChanges(t, a, "prefix=&nodes", change.ID, token)
+	s = integration.WatchChanges(t, a, "prefix=&nodes", change.ID, token)
 	reset, _ := s.Next()
 	keys, _ = s.Next()
 	if text := fmt.Sprint(keys.Data.Value); reset.Name != "reset" || keys.Name != "state" || strings.Contains(text, "app/a") || !strings.Contains(text, "app/b") {

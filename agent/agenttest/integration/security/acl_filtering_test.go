@@ -64,7 +64,7 @@ func (r *twoTokens) Write(_ *state.View, token string, _ any) *state.Result {
 }
 
 func (r *twoTokens) Login(context.Context, *state.View, *acl.Login) (*acl.SetToken, error) {
-	return nil, &mvcc.Error{Code: mvcc.Denied, Text: "nobody logs in"}
+	return nil, agenttest.Denial("nobody logs in").Err
 }
 
 func (r *twoTokens) Follow(*state.View, string, any) (<-chan struct{}, func()) { return nil, func() {} }

@@ -393,7 +393,7 @@ func (c *agingCluster) sample() map[string]int {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	_, rows, err := state.InspectArchive(strings.NewReader(snapshot), state.InspectOptions{})
+	_, rows, err := state.InspectSnapshotFile(strings.NewReader(snapshot), state.InspectOptions{})
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -79,7 +79,7 @@ func (c *Codec) any(v any) bool {
 	case *kv.Entry:
 		// Leave two cases to the msgpack library: a nil query result, and the encoding of an entry
 		// with a fencing token or a TTL, whose fields are otherwise omitted.
-		if v == nil || (!c.reading && (v.Fence != 0 || v.Life != 0)) {
+		if v == nil || (!c.reading && (v.FencingToken != 0 || v.TTL != 0)) {
 			return false
 		}
 		c.entry(v)
@@ -92,9 +92,9 @@ func (c *Codec) any(v any) bool {
 		c.instance(v)
 	case *health.Check:
 		c.check(v)
-	case *catalog.Mark:
+	case *catalog.LastModified:
 		c.mark(&v.Name, &v.Index)
-	case *health.Mark:
+	case *health.LastModified:
 		c.mark(&v.Name, &v.Index)
 	case *[]health.Entry:
 		c.sparse = true
@@ -132,10 +132,10 @@ func (c *Codec) reset(v any) {
 		*v = catalog.Service{}
 	case *health.Check:
 		*v = health.Check{}
-	case *catalog.Mark:
-		*v = catalog.Mark{}
-	case *health.Mark:
-		*v = health.Mark{}
+	case *catalog.LastModified:
+		*v = catalog.LastModified{}
+	case *health.LastModified:
+		*v = health.LastModified{}
 	case *znode.Write:
 		*v = znode.Write{}
 	case *znode.Written:

@@ -26,8 +26,8 @@ const (
 	// in hundredths of a second.
 	turns    = 5
 	turnTime = time.Second
-	// fewAskers and manyAskers are the numbers of concurrent clients.
-	fewAskers, manyAskers = 16, 64
+	// fewAuthorizers and manyAuthorizers are the numbers of concurrent clients.
+	fewAuthorizers, manyAuthorizers = 16, 64
 	// askLimit is the timeout of one request.
 	askLimit = 20 * time.Second
 )
@@ -40,13 +40,13 @@ type question struct {
 	reply []byte // buffer for DNS replies
 }
 
-// asking opens askers connections to address, and assigns the encoded requests in texts to them in
+// asking opens authorizers connections to address, and assigns the encoded requests in texts to them in
 // rotation. The returned function sends requests on all connections for a given duration, and
 // returns the number of requests.
-func asking(b *testing.B, askers int, network, address string, texts ...[]byte) func(time.Duration) int {
+func asking(b *testing.B, authorizers int, network, address string, texts ...[]byte) func(time.Duration) int {
 	b.Helper()
 	var all []*question
-	for i := range askers {
+	for i := range authorizers {
 		c, err := net.Dial(network, address)
 		if err != nil {
 			b.Fatal(err)
@@ -240,7 +240,7 @@ func benchFleet(b *testing.B) (f *proctest.Cluster, leader *proctest.Agent) {
 		}
 	}
 	put("/v1/kv/bench", strings.Repeat("v", 256))
-	for i := range manyAskers {
+	for i := range manyAuthorizers {
 		put(fmt.Sprintf("/v1/kv/bench/%d", i), strings.Repeat("v", 256))
 	}
 	for _, instances := range []int{3, 50} {
@@ -260,7 +260,7 @@ func everyTarget(pattern string) (texts [][]byte) {
 	if !strings.Contains(pattern, "%d") {
 		return [][]byte{getting(pattern)}
 	}
-	for i := range manyAskers {
+	for i := range manyAuthorizers {
 		texts = append(texts, getting(fmt.Sprintf(pattern, i)))
 	}
 	return texts
@@ -280,10 +280,10 @@ func BenchmarkClusterReads(b *testing.B) {
 		{"health-3", "/v1/health/service/of3?passing"},
 		{"health-50", "/v1/health/service/of50?passing"},
 	} {
-		for _, askers := range []int{fewAskers, manyAskers} {
-			b.Run(fmt.Sprint(c.name, "/", askers), func(b *testing.B) {
+		for _, authorizers := range []int{fewAuthorizers, manyAuthorizers} {
+			b.Run(fmt.Sprint(c.name, "/", authorizers), func(b *testing.B) {
 				for b.Loop() {
-					benchReads(b, f, leader, askers, everyTarget(c.target))
+					benchReads(b, f, leader, authorizers, everyTarget(c.target))
 				}
 			})
 		}
@@ -291,10 +291,10 @@ func BenchmarkClusterReads(b *testing.B) {
 	mustLead(b, f, leader)
 }
 
-func benchReads(b *testing.B, f *proctest.Cluster, leader *proctest.Agent, askers int, texts [][]byte) {
+func benchReads(b *testing.B, f *proctest.Cluster, leader *proctest.Agent, authorizers int, texts [][]byte) {
 	follower, client := f.Followers(leader)[0], f.Clients[0]
 	to := func(v *proctest.Agent) func(time.Duration) int {
-		return asking(b, askers, "tcp", v.Address(), texts...)
+		return asking(b, authorizers, "tcp", v.Address(), texts...)
 	}
 	var three []func(time.Duration) int
 	for _, v := range f.Servers {

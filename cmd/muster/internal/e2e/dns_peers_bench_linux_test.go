@@ -87,7 +87,7 @@ func dnsContestant(b *testing.B, pid, port int, kind uint16) *contestant {
 	if err != nil {
 		b.Fatal(err)
 	}
-	return &contestant{[]int{pid}, asking(b, manyAskers, "udp", address, packed)}
+	return &contestant{[]int{pid}, asking(b, manyAuthorizers, "udp", address, packed)}
 }
 
 // BenchmarkDNSBesidePeers has 64 clients query a service with 3 instances, which each peer has in a zone file.

@@ -41,9 +41,9 @@ func TestE2EExec(t *testing.T) {
 		a.Env = []string{"NODE=" + a.Name, "FOLDER=" + folder}
 	}
 	c.Start(t)
-	asker := agents[0]
+	authorizer := agents[0]
 	eventually(t, settleLimit, "all agents are there", func(context.Context) error {
-		nodes, _, err := asker.Client.Catalog().Nodes(&api.QueryOptions{Token: root})
+		nodes, _, err := authorizer.Client.Catalog().Nodes(&api.QueryOptions{Token: root})
 		if err == nil && len(nodes) < len(agents) {
 			err = fmt.Errorf("%d nodes are", len(nodes))
 		}
@@ -51,17 +51,17 @@ func TestE2EExec(t *testing.T) {
 	})
 	policy := `session_prefix "" { policy = "write" } key_prefix "_rexec/" { policy = "write" }`
 	token := func(rules string) string {
-		rules = strings.TrimSpace(muster(t, asker, "acl", "policy", "create", "-token="+root, "-format=json", "-name=p"+strconv.Itoa(len(rules)), "-rules="+rules).Out)
-		made := muster(t, asker, "acl", "token", "create", "-token="+root, "-format=json", "-policy-id="+clitest.DecodeJSON[api.ACLPolicy](t, rules).ID)
+		rules = strings.TrimSpace(muster(t, authorizer, "acl", "policy", "create", "-token="+root, "-format=json", "-name=p"+strconv.Itoa(len(rules)), "-rules="+rules).Out)
+		made := muster(t, authorizer, "acl", "token", "create", "-token="+root, "-format=json", "-policy-id="+clitest.DecodeJSON[api.ACLPolicy](t, rules).ID)
 		return clitest.DecodeJSON[api.ACLToken](t, made.Out).SecretID
 	}
-	muster(t, asker, "exec", "-token="+token(policy), "true").Check(t, clitest.Want{Err: "lacks permission 'event:write' on \"_rexec\"", Code: 1})
+	muster(t, authorizer, "exec", "-token="+token(policy), "true").Check(t, clitest.Want{Err: "lacks permission 'event:write' on \"_rexec\"", Code: 1})
 	may := "-token=" + token(policy+` event "_rexec" { policy = "write" }`)
 
 	// start runs "muster exec" in the background, so that the test can interrupt it once all nodes
 	// but the slow one have finished.
 	start := func(args ...string) *proctest.Process {
-		return startMuster(t, append([]string{"exec", "-wait=1m", "-http-addr=" + asker.Address(), may}, args...)...)
+		return startMuster(t, append([]string{"exec", "-wait=1m", "-http-addr=" + authorizer.Address(), may}, args...)...)
 	}
 	shows := func(b *proctest.Buffer, text string) {
 		t.Helper()
@@ -90,7 +90,7 @@ func TestE2EExec(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(folder, "refused")); err == nil {
 		t.Error("an agent with disable_remote_exec ran the command")
 	}
-	muster(t, asker, "kv", "get", "-token="+root, "-keys", "_rexec").Check(t, clitest.Want{})
+	muster(t, authorizer, "kv", "get", "-token="+root, "-keys", "_rexec").Check(t, clitest.Want{})
 
 	// If the reader of its output has gone, "muster exec" must not leave the command running on the
 	// node.
@@ -99,7 +99,7 @@ func TestE2EExec(t *testing.T) {
 		t.Fatal(err)
 	}
 	unread.Close()
-	quiet := exec.Command(binary(t), "exec", "-wait=1m", "-http-addr="+asker.Address(), may, "-node=n3", onNodes)
+	quiet := exec.Command(binary(t), "exec", "-wait=1m", "-http-addr="+authorizer.Address(), may, "-node=n3", onNodes)
 	quiet.Stdout = closed
 	if err := quiet.Run(); quiet.ProcessState.ExitCode() != exitUnread {
 		t.Errorf("with its output closed it ends with %v", err)
@@ -116,7 +116,7 @@ func TestE2EExec(t *testing.T) {
 	interrupt(command)
 	expectNoChild(t, folder)
 
-	muster(t, asker, "exec", may, "-wait=100ms", "-node=n4", "true").Check(t, clitest.Want{Out: "0 / 0 node(s) completed / acknowledged\n", Err: "disable_remote_exec = false", Code: 1})
+	muster(t, authorizer, "exec", may, "-wait=100ms", "-node=n4", "true").Check(t, clitest.Want{Out: "0 / 0 node(s) completed / acknowledged\n", Err: "disable_remote_exec = false", Code: 1})
 }
 
 // expectNoChild waits until the process whose ID is in the file folder/pid has exited.

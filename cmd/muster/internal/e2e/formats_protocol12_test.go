@@ -56,7 +56,7 @@ func (r recorded) expectIdentity(t *testing.T, p *proctest.Agent, name string) {
 }
 
 // recordedDeletions describes a recorded server that has deleted etcd keys and reaped KV
-// tombstones. The KV store keeps the indexes of reaped tombstones in [kv.Mark] rows.
+// tombstones. The KV store keeps the indexes of reaped tombstones in [kv.LastModified] rows.
 type recordedDeletions struct {
 	Sets    []deletionSet             `json:"sets"`
 	Answers map[string]recordedAnswer `json:"answers"`
@@ -163,12 +163,12 @@ func reapEarly(t *testing.T, p *proctest.Agent) {
 	sendChange(t, p, http.MethodDelete, recordedChange{path: "/v1/kv/ballast/?recurse"})
 }
 
-// kvMarks returns the last-modified indexes in a snapshot file's [kv.Mark] rows, by name.
+// kvMarks returns the last-modified indexes in a snapshot file's [kv.LastModified] rows, by name.
 func kvMarks(t *testing.T, archive []byte) map[string]uint64 {
 	t.Helper()
 	marks := map[string]uint64{}
-	if _, err := state.ScanArchive(bytes.NewReader(archive), func(row any) {
-		if m, ok := row.(*kv.Mark); ok {
+	if _, err := state.ScanSnapshotFile(bytes.NewReader(archive), func(row any) {
+		if m, ok := row.(*kv.LastModified); ok {
 			marks[m.Name] = m.Index
 		}
 	}); err != nil {

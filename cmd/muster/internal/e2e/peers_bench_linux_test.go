@@ -78,7 +78,7 @@ func musterServers(b *testing.B, n int, hcl string) *contestant {
 	var runs []func(time.Duration) int
 	for s, v := range startFastCluster(b, n, 0, hcl).Servers {
 		var texts [][]byte
-		for i := s; i < manyAskers; i += n {
+		for i := s; i < manyAuthorizers; i += n {
 			texts = append(texts, fmt.Appendf(nil, "PUT /v1/kv/bench/%d HTTP/1.1\r\nHost: muster\r\nContent-Length: %d\r\n\r\n%s", i, len(value), value))
 		}
 		out.pids = append(out.pids, v.Pid())
@@ -123,7 +123,7 @@ func etcdServers(b *testing.B, n int) *contestant {
 		message = append(append(message, 0x12, 0x80, 0x02), strings.Repeat("v", 256)...) // field 2, of 256 bytes
 		return clients[client].Invoke(ctx, "/etcdserverpb.KV/Put", message, nil, grpc.ForceCodec(asTheyAre{}))
 	}
-	for i := range manyAskers {
+	for i := range manyAuthorizers {
 		client, err := grpc.NewClient(fmt.Sprintf("127.0.0.1:%d", ports[i%n]), grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			b.Fatal(err)

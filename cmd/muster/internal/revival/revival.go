@@ -30,8 +30,8 @@ type lockedKeys struct {
 }
 
 // Read verifies a snapshot file, and adds its contents to the report.
-func (r *Report) Read(file io.Reader) (state.ArchiveMeta, error) {
-	return state.ScanArchive(file, r.add)
+func (r *Report) Read(file io.Reader) (state.SnapshotFileMeta, error) {
+	return state.ScanSnapshotFile(file, r.add)
 }
 
 func (r *Report) add(row any) {
@@ -43,7 +43,7 @@ func (r *Report) add(row any) {
 		}
 		r.drains = append(r.drains, line)
 	case *session.Session:
-		if row.Life() == 0 {
+		if row.Duration() == 0 {
 			r.sessions = append(r.sessions, row)
 		}
 	case *kv.Entry:

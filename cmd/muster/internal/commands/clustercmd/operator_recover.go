@@ -270,7 +270,7 @@ func votersOf(peers []consensus.Peer) []string {
 // usable reports whether the cluster can be recovered from this server's log. That excludes a
 // server that started without Raft state and has not been admitted to the cluster yet, because it
 // may have lost entries that it had acknowledged earlier.
-func (s *storedServer) usable() bool { return s.failed == nil && s.LastIndex > 0 && !s.Fresh }
+func (s *storedServer) usable() bool { return s.failed == nil && s.LastIndex > 0 && !s.Uninitialized }
 
 // newerThan reports whether the log of s is more up to date than that of o. Like a Raft election,
 // it compares the terms of the last entries, and then their indexes.
@@ -320,7 +320,7 @@ func (p *recovery) votes(id string) bool { return p != nil && slices.Contains(p.
 
 func (p *recovery) remark(s *storedServer) string {
 	switch {
-	case s.Fresh:
+	case s.Uninitialized:
 		return "started without Raft state, not yet admitted"
 	case s.LastIndex == 0:
 		return "empty"

@@ -49,7 +49,7 @@ func (r *recoverRunner) fromSnapshot(streams cli.Streams, dirs []string) error {
 // prepare verifies the snapshot in source, and checks that dir is suitable for a recovery. With
 // -write, it copies the snapshot into dir while reading it, so the stored bytes are exactly those
 // that were verified.
-func (r *recoverRunner) prepare(dir string, source io.Reader, revived *revival.Report) (meta state.ArchiveMeta, err error) {
+func (r *recoverRunner) prepare(dir string, source io.Reader, revived *revival.Report) (meta state.SnapshotFileMeta, err error) {
 	verify := func(to io.Writer) error {
 		out := bufio.NewWriter(to)
 		meta, err = revived.Read(io.TeeReader(source, out))

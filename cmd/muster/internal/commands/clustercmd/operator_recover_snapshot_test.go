@@ -14,7 +14,7 @@ import (
 func TestRecoverFromSnapshot(t *testing.T) {
 	t.Chdir(t.TempDir())
 	var saved bytes.Buffer
-	_, err := state.WriteArchive(&saved, state.NewMachine().View(), state.ArchiveMeta{Datacenter: "east"})
+	_, err := state.WriteSnapshotFile(&saved, state.NewMachine().View(), state.SnapshotFileMeta{Datacenter: "east"})
 	err = errors.Join(err, os.WriteFile("good", saved.Bytes(), 0o600), os.WriteFile("cut", saved.Bytes()[:saved.Len()-1], 0o600),
 		os.MkdirAll("new/raft/lost+found", 0o700), os.MkdirAll("consul/serf/keys", 0o700),
 		os.MkdirAll("used/raft/wal", 0o700), os.WriteFile("used/format", []byte("muster 2\n"), 0o600))

@@ -97,7 +97,7 @@ func TestRecover(t *testing.T) {
 			},
 			want: []string{"logs of 1 of 2 voters are present, and a quorum is 2", "Missing: c."}},
 		{name: "servers that do not count", go_: "a",
-			left: map[string]consensus.Inspection{"a": stored(3, 9), "b": {Fresh: true, LastIndex: 9, LastTerm: 3}, "c": {}, "d": stored(damaged, 1), "n": stored(3, 8)},
+			left: map[string]consensus.Inspection{"a": stored(3, 9), "b": {Uninitialized: true, LastIndex: 9, LastTerm: 3}, "c": {}, "d": stored(damaged, 1), "n": stored(3, 8)},
 			want: []string{"logs of 1 of 5 voters", "Missing: b, c, d, e.", "d cannot be read: page 7 is damaged\n", "not yet admitted\n", "empty\n",
 				"n        3          8           50              no"}},
 		{name: "one that had no vote", go_: "n", left: map[string]consensus.Inspection{"n": stored(3, 8)},

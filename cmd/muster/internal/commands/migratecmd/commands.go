@@ -69,7 +69,7 @@ func (c *command) Define(flags *flag.FlagSet) {
 			return errors.New("hand over one prefix at a time")
 		}
 		c.handover = prefix
-		return (&migration.Step{Action: migration.Handover, Prefix: prefix}).Check()
+		return (&migration.Step{Action: migration.Handover, Prefix: prefix}).Validate()
 	})
 	flags.BoolVar(&c.undo, "undo", false, "With -handover, reverse an earlier handover, so that Consul is again the source of the keys with that prefix. The keys must have the same values in Consul and in Muster.")
 	flags.BoolVar(&c.finish, "finish", false, "Copy the remaining differences and end the migration, so that Muster accepts writes to all data. This cannot be undone.")

@@ -126,7 +126,7 @@ func newObjectSet(c *migration.Contents) *objectSet {
 // "" if there is none. method may be nil. Consul stores such rules, but in Muster the rule would
 // deny every login through that method.
 func unusableRule(r *acl.BindingRule, method *acl.AuthMethod) string {
-	if method == nil || (&acl.SetAuthMethod{Method: *method}).Check() != nil { // the problem is reported for the auth method instead
+	if method == nil || (&acl.SetAuthMethod{Method: *method}).Validate() != nil { // the problem is reported for the auth method instead
 		return ""
 	}
 	if err := r.Fits(method); err != nil {

@@ -87,7 +87,7 @@ type edit func(*migration.Import)
 func (e edit) check() error {
 	var batch migration.Import
 	e(&batch)
-	return batch.Check()
+	return batch.Validate()
 }
 
 // plan holds the differences that a pass has found.

@@ -164,7 +164,7 @@ func (r *watchRunner) follow(ctx context.Context, streams cli.Streams, follower 
 	if err := notify(first); err != nil {
 		return err
 	}
-	return follower.Follow(ctx, notify, func(err error) {
+	return follower.Watch(ctx, notify, func(err error) {
 		if err != nil {
 			fmt.Fprintf(streams.Err, "Watch failed, retrying: %s\n", cli.Printable(err.Error()))
 		} else {

@@ -110,7 +110,7 @@ type recovery struct {
 	*deployment
 	streams  cli.Streams
 	snapshot []byte
-	meta     state.ArchiveMeta
+	meta     state.SnapshotFileMeta
 	revived  revival.Report
 	// first is the server that starts from the snapshot. The servers in others then join it.
 	first  string

@@ -20,9 +20,9 @@ import (
 	"github.com/muster-sd/muster/internal/testenv/exectest"
 )
 
-func writeSnapshot(t *testing.T, path string, meta state.ArchiveMeta) {
+func writeSnapshot(t *testing.T, path string, meta state.SnapshotFileMeta) {
 	var saved bytes.Buffer
-	if _, err := state.WriteArchive(&saved, state.NewMachine().View(), meta); err != nil {
+	if _, err := state.WriteSnapshotFile(&saved, state.NewMachine().View(), meta); err != nil {
 		t.Fatal(err)
 	}
 	writeText(t, path, saved.String())
@@ -47,8 +47,8 @@ esac`,
 	}
 	mustRun(t, "tls bootstrap -acl -servers=a=127.0.0.1,b=127.0.0.2,c=127.0.0.3 -clients=web cluster")
 	shell(t, "mkdir -p hosts/a/raft/lost+found hosts/b hosts/c; touch changes")
-	writeSnapshot(t, "backup", state.ArchiveMeta{Datacenter: "dc1"})
-	writeSnapshot(t, "newer", state.ArchiveMeta{Datacenter: "dc1", Index: 9})
+	writeSnapshot(t, "backup", state.SnapshotFileMeta{Datacenter: "dc1"})
+	writeSnapshot(t, "newer", state.SnapshotFileMeta{Datacenter: "dc1", Index: 9})
 }
 
 // This test covers the steps of "setup recover" before any server runs. TestPackageRecovery in the
@@ -137,7 +137,7 @@ func TestRecoverStopsAtAServerWithAnotherDataDirectory(t *testing.T) {
 
 func TestRecoverRejectsInput(t *testing.T) {
 	lostServers(t)
-	writeSnapshot(t, "foreign", state.ArchiveMeta{Datacenter: "west"})
+	writeSnapshot(t, "foreign", state.SnapshotFileMeta{Datacenter: "west"})
 	shell(t, "head -c 100 backup > truncated; touch hosts/a/down")
 	for arguments, want := range map[string]string{
 		"cluster missing":                        "cannot read the snapshot",

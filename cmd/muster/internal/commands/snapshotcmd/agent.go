@@ -85,7 +85,7 @@ func (r *snapshotAgentRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	ctx, stop := streams.UntilInterrupted()
 	defer stop()
-	save := func(ctx context.Context, dir string, name func(state.ArchiveMeta) string) (savedSnapshot, error) {
+	save := func(ctx context.Context, dir string, name func(state.SnapshotFileMeta) string) (savedSnapshot, error) {
 		return saveSnapshot(ctx, &r.connection, dir, name)
 	}
 	saver := &snapshotSaver{plan: r.plan, save: save, streams: streams.ForLog()}
@@ -124,7 +124,7 @@ func (r *snapshotAgentRunner) configure() error {
 // snapshotSaver saves snapshots on a schedule.
 type snapshotSaver struct {
 	plan    snapshotPlan
-	save    func(ctx context.Context, dir string, name func(state.ArchiveMeta) string) (savedSnapshot, error)
+	save    func(ctx context.Context, dir string, name func(state.SnapshotFileMeta) string) (savedSnapshot, error)
 	streams cli.Streams
 }
 
@@ -166,7 +166,7 @@ func (s *snapshotSaver) backoff(failures int) time.Duration {
 // round saves one snapshot and applies the retention limit.
 func (s *snapshotSaver) round(ctx context.Context) error {
 	at := time.Now().UTC()
-	saved, err := s.save(ctx, s.plan.dir, func(meta state.ArchiveMeta) string {
+	saved, err := s.save(ctx, s.plan.dir, func(meta state.SnapshotFileMeta) string {
 		// Zero padding makes names within one second sort by index.
 		return fmt.Sprintf("muster-%s-%020d.snap", at.Format(archiveTime), meta.Index)
 	})

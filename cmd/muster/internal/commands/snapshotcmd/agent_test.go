@@ -34,13 +34,13 @@ func newFakeSaver(t *testing.T, plan snapshotPlan) *fakeSaver {
 		plan.dir = t.TempDir()
 	}
 	f.plan, f.streams = plan, cli.Streams{Out: &f.out, Err: &f.err}
-	f.save = func(_ context.Context, dir string, name func(state.ArchiveMeta) string) (savedSnapshot, error) {
+	f.save = func(_ context.Context, dir string, name func(state.SnapshotFileMeta) string) (savedSnapshot, error) {
 		f.at = append(f.at, time.Since(f.began))
 		f.index++
 		if err := f.fail(f.index); err != nil {
 			return savedSnapshot{}, err
 		}
-		meta := state.ArchiveMeta{Index: f.index}
+		meta := state.SnapshotFileMeta{Index: f.index}
 		path := filepath.Join(dir, name(meta))
 		return savedSnapshot{path: path, meta: meta}, os.WriteFile(path, []byte("saved"), 0o600)
 	}

@@ -19,7 +19,7 @@ import (
 
 // preview implements -dry-run: it has the leader verify the snapshot, and prints the summary that a
 // real restore would print.
-func (r *restoreRunner) preview(streams cli.Streams, config *api.Config, path string, meta state.ArchiveMeta, archive io.Reader) error {
+func (r *restoreRunner) preview(streams cli.Streams, config *api.Config, path string, meta state.SnapshotFileMeta, archive io.Reader) error {
 	client, err := api.NewClient(config)
 	if err != nil {
 		return r.connection.AddressError(err)

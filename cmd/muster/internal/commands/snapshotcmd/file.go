@@ -20,13 +20,13 @@ import (
 // savedSnapshot is a saved and verified snapshot.
 type savedSnapshot struct {
 	path    string
-	meta    state.ArchiveMeta
+	meta    state.SnapshotFileMeta
 	warning string // set if the snapshot may be stale
 }
 
 // saveSnapshot downloads a snapshot into a directory. The file gets its final name only after it is
 // synced and verified. If that name is a symbolic link, its target is replaced.
-func saveSnapshot(ctx context.Context, c *cli.Connection, dir string, name func(state.ArchiveMeta) string) (savedSnapshot, error) {
+func saveSnapshot(ctx context.Context, c *cli.Connection, dir string, name func(state.SnapshotFileMeta) string) (savedSnapshot, error) {
 	response, err := c.Open(ctx, "/v1/snapshot", url.Values{})
 	if err != nil {
 		return savedSnapshot{}, err
@@ -45,62 +45,62 @@ func saveSnapshot(ctx context.Context, c *cli.Connection, dir string, name func(
 }
 
 // peekSnapshot returns a snapshot's metadata and a reader for the entire snapshot.
-func peekSnapshot(archive io.Reader) (state.ArchiveMeta, io.Reader, error) {
+func peekSnapshot(archive io.Reader) (state.SnapshotFileMeta, io.Reader, error) {
 	var head bytes.Buffer
-	meta, err := state.PeekArchive(io.TeeReader(archive, &head))
+	meta, err := state.PeekSnapshotFile(io.TeeReader(archive, &head))
 	return meta, io.MultiReader(&head, archive), err
 }
 
 // writeSnapshot atomically replaces the file at path with a verified snapshot.
-func writeSnapshot(path string, archive io.Reader) (state.ArchiveMeta, error) {
+func writeSnapshot(path string, archive io.Reader) (state.SnapshotFileMeta, error) {
 	place, err := atomicfile.Find(path)
 	if err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot create the file %s: %w", path, cli.Cause(err))
+		return state.SnapshotFileMeta{}, fmt.Errorf("cannot create the file %s: %w", path, cli.Cause(err))
 	}
 	if info, err := os.Stat(place.Path); place.Stream || (err == nil && info.IsDir()) {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot create the file %s: it exists and is not a regular file", path)
+		return state.SnapshotFileMeta{}, fmt.Errorf("cannot create the file %s: it exists and is not a regular file", path)
 	}
 	dir := filepath.Dir(place.Path)
 	file, err := os.CreateTemp(dir, partialPattern)
 	if err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot create the file %s: %w", path, cli.Cause(err))
+		return state.SnapshotFileMeta{}, fmt.Errorf("cannot create the file %s: %w", path, cli.Cause(err))
 	}
 	defer os.Remove(file.Name()) // no effect after the rename
 	defer file.Close()
 	meta, err := writeVerified(file, archive)
 	if err != nil {
-		return state.ArchiveMeta{}, err
+		return state.SnapshotFileMeta{}, err
 	}
 	if err := file.Close(); err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot write the file %s: %w", path, cli.Cause(err))
+		return state.SnapshotFileMeta{}, fmt.Errorf("cannot write the file %s: %w", path, cli.Cause(err))
 	}
 	if err := os.Rename(file.Name(), place.Path); err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot rename the temporary file to %s: %w", path, cli.Cause(err))
+		return state.SnapshotFileMeta{}, fmt.Errorf("cannot rename the temporary file to %s: %w", path, cli.Cause(err))
 	}
 	if err := atomicfile.SyncFolder(dir); err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot sync the directory of %s: %w", path, cli.Cause(err))
+		return state.SnapshotFileMeta{}, fmt.Errorf("cannot sync the directory of %s: %w", path, cli.Cause(err))
 	}
 	return meta, nil
 }
 
 // writeVerified writes a snapshot to a file and verifies it by reading it back.
-func writeVerified(file *os.File, archive io.Reader) (state.ArchiveMeta, error) {
+func writeVerified(file *os.File, archive io.Reader) (state.SnapshotFileMeta, error) {
 	n, err := io.Copy(file, io.LimitReader(archive, maxArchive+1))
 	switch {
 	case err != nil:
-		return state.ArchiveMeta{}, fmt.Errorf("the transfer failed after %d bytes: %w", n, err)
+		return state.SnapshotFileMeta{}, fmt.Errorf("the transfer failed after %d bytes: %w", n, err)
 	case n > maxArchive:
-		return state.ArchiveMeta{}, fmt.Errorf("the snapshot exceeds the restore limit of %d bytes", int64(maxArchive))
+		return state.SnapshotFileMeta{}, fmt.Errorf("the snapshot exceeds the restore limit of %d bytes", int64(maxArchive))
 	}
 	if err := file.Sync(); err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot write the file: %w", cli.Cause(err))
+		return state.SnapshotFileMeta{}, fmt.Errorf("cannot write the file: %w", cli.Cause(err))
 	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot read the file back: %w", cli.Cause(err))
+		return state.SnapshotFileMeta{}, fmt.Errorf("cannot read the file back: %w", cli.Cause(err))
 	}
-	meta, _, err := state.InspectArchive(file, state.InspectOptions{})
+	meta, _, err := state.InspectSnapshotFile(file, state.InspectOptions{})
 	if err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("the written snapshot is invalid: %w", err)
+		return state.SnapshotFileMeta{}, fmt.Errorf("the written snapshot is invalid: %w", err)
 	}
 	return meta, nil
 }
@@ -113,7 +113,7 @@ func streamSnapshot(ctx context.Context, c *cli.Connection, to io.Writer) (saved
 	}
 	defer response.Close()
 	sent := &cli.CountingWriter{W: to}
-	meta, _, err := state.InspectArchive(io.TeeReader(response, sent), state.InspectOptions{})
+	meta, _, err := state.InspectSnapshotFile(io.TeeReader(response, sent), state.InspectOptions{})
 	switch {
 	case sent.Err != nil:
 		return savedSnapshot{}, fmt.Errorf("the transfer failed after %d bytes: %w", sent.N, sent.Err)

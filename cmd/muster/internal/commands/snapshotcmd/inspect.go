@@ -22,7 +22,7 @@ const damagedHint = "It cannot be restored: use an earlier snapshot, " +
 	"or save a new one from a running server (muster snapshot save -stale)"
 
 // readSnapshot reads and verifies a snapshot.
-func readSnapshot[T any](path string, stdin io.Reader, read func(io.Reader) (state.ArchiveMeta, T, error)) (meta state.ArchiveMeta, content T, err error) {
+func readSnapshot[T any](path string, stdin io.Reader, read func(io.Reader) (state.SnapshotFileMeta, T, error)) (meta state.SnapshotFileMeta, content T, err error) {
 	file, err := openSnapshot(path, stdin)
 	if err != nil {
 		return meta, content, err
@@ -31,7 +31,7 @@ func readSnapshot[T any](path string, stdin io.Reader, read func(io.Reader) (sta
 	meta, content, err = read(file)
 	if err != nil {
 		what := "cannot be used: " + err.Error()
-		var fault *state.ArchiveFault
+		var fault *state.SnapshotFileFault
 		if errors.As(err, &fault) {
 			what = fault.What
 		}
@@ -42,8 +42,8 @@ func readSnapshot[T any](path string, stdin io.Reader, read func(io.Reader) (sta
 
 // ReadKeys verifies a snapshot file, which is stdin for the path "-", and returns the selected KV entries in key order.
 func ReadKeys(path string, stdin io.Reader, selects func(key string) bool) ([]*kv.Entry, error) {
-	_, entries, err := readSnapshot(path, stdin, func(file io.Reader) (state.ArchiveMeta, []*kv.Entry, error) {
-		return state.ArchiveKeys(file, selects)
+	_, entries, err := readSnapshot(path, stdin, func(file io.Reader) (state.SnapshotFileMeta, []*kv.Entry, error) {
+		return state.SnapshotFileKeys(file, selects)
 	})
 	return entries, err
 }
@@ -85,8 +85,8 @@ func (r *inspectRunner) Run(streams cli.Streams, args []string) error {
 	case r.options.Filter != "" && !r.options.Keys:
 		return fmt.Errorf("-kvfilter requires -kvdetails")
 	}
-	meta, found, err := readSnapshot(args[0], streams.In, func(file io.Reader) (state.ArchiveMeta, state.Inspection, error) {
-		return state.InspectArchive(file, r.options)
+	meta, found, err := readSnapshot(args[0], streams.In, func(file io.Reader) (state.SnapshotFileMeta, state.Inspection, error) {
+		return state.InspectSnapshotFile(file, r.options)
 	})
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (r *inspectRunner) Run(streams cli.Streams, args []string) error {
 	return out.Flush()
 }
 
-func printInspection(w io.Writer, meta state.ArchiveMeta, found state.Inspection, keys bool) {
+func printInspection(w io.Writer, meta state.SnapshotFileMeta, found state.Inspection, keys bool) {
 	cli.PrintTable(w, [][]string{
 		{" ID", meta.ID},
 		{" Size", strconv.FormatInt(meta.Size, 10)},
@@ -165,7 +165,7 @@ type inspectionJSON struct {
 	TotalSize   int64
 	TotalSizeKV int64
 	// Muster is the Muster-specific metadata.
-	Muster state.ArchiveMeta
+	Muster state.SnapshotFileMeta
 }
 
 type amountJSON struct {
@@ -174,7 +174,7 @@ type amountJSON struct {
 	Count int
 }
 
-func inspected(meta state.ArchiveMeta, found state.Inspection) *inspectionJSON {
+func inspected(meta state.SnapshotFileMeta, found state.Inspection) *inspectionJSON {
 	out := &inspectionJSON{Muster: meta}
 	out.Meta.ID, out.Meta.Size, out.Meta.Index, out.Meta.Term, out.Meta.Version = meta.ID, meta.Size, meta.Index, meta.Term, meta.Version
 	out.Stats, out.TotalSize = amountsJSON(found.Types)
@@ -213,8 +213,8 @@ type decodeRunner struct{}
 func (decodeRunner) Define(*flag.FlagSet) {}
 
 func (decodeRunner) Run(streams cli.Streams, args []string) error {
-	_, view, err := readSnapshot(args[0], streams.In, func(file io.Reader) (state.ArchiveMeta, *state.View, error) {
-		return state.VerifyArchive(file, nil)
+	_, view, err := readSnapshot(args[0], streams.In, func(file io.Reader) (state.SnapshotFileMeta, *state.View, error) {
+		return state.VerifySnapshotFile(file, nil)
 	})
 	if err != nil {
 		return err

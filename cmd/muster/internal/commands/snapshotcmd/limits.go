@@ -9,7 +9,7 @@ import (
 const (
 	// maxArchive is the maximum size in bytes of a snapshot file that is saved or uploaded. Agents
 	// refuse to restore a larger file.
-	maxArchive = state.MaxArchiveSize
+	maxArchive = state.MaxSnapshotFileSize
 	// restoreTimeout limits the upload and restore of a snapshot.
 	restoreTimeout = time.Hour
 	// maxSnapshotConfig is the maximum size of the snapshot agent's configuration file in bytes.

@@ -102,7 +102,7 @@ func (r *saveRunner) save(streams cli.Streams, path string, parts []string) (sav
 	}
 	ctx, stop := streams.UntilInterrupted()
 	defer stop()
-	return saveSnapshot(ctx, &r.connection, dir, func(meta state.ArchiveMeta) string { return appendParts(base, parts, meta) })
+	return saveSnapshot(ctx, &r.connection, dir, func(meta state.SnapshotFileMeta) string { return appendParts(base, parts, meta) })
 }
 
 // staleSaveAdvice is printed if a save with -stale fails because there is no leader.
@@ -144,7 +144,7 @@ func (r *saveRunner) parts() ([]string, error) {
 }
 
 // appendParts inserts snapshot metadata before the extension of name.
-func appendParts(name string, parts []string, meta state.ArchiveMeta) string {
+func appendParts(name string, parts []string, meta state.SnapshotFileMeta) string {
 	extension := filepath.Ext(name)
 	name = strings.TrimSuffix(name, extension)
 	for _, part := range parts {
@@ -269,7 +269,7 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 // otherClusterWarning returns a warning if the snapshot was taken in another cluster. It returns ""
 // otherwise, or if the agent cannot be queried. verb is "was" for a restore, and "would be" for a
 // dry run.
-func otherClusterWarning(ctx context.Context, client *api.Client, meta state.ArchiveMeta, target, verb string) string {
+func otherClusterWarning(ctx context.Context, client *api.Client, meta state.SnapshotFileMeta, target, verb string) string {
 	if meta.Cluster == "" {
 		return ""
 	}

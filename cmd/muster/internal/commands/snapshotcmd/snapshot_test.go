@@ -33,9 +33,9 @@ func archiveOf(t testing.TB, keys ...string) []byte {
 		machine.Apply(&raft.Log{Index: uint64(i + 1), Term: 2, Data: entry})
 	}
 	var archive bytes.Buffer
-	_, err := state.WriteArchive(&archive, machine.View(), state.ArchiveMeta{
+	_, err := state.WriteSnapshotFile(&archive, machine.View(), state.SnapshotFileMeta{
 		Term: 2, Muster: "0.9", Datacenter: "dc1",
-		Configuration: state.ArchiveServers{Servers: []state.ArchiveServer{{ID: "aa"}, {ID: "bb"}}},
+		Configuration: state.SnapshotFileServers{Servers: []state.SnapshotFileServer{{ID: "aa"}, {ID: "bb"}}},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 // tokenWarning returns a warning about the ACL tokens that a restore would invalidate, or "". It
 // uses only the snapshot's metadata, because the snapshot may be a stream that cannot be read
 // twice. It returns "" if the tokens cannot be looked up, as when ACLs are disabled.
-func tokenWarning(ctx context.Context, client *api.Client, meta state.ArchiveMeta, foreign bool) string {
+func tokenWarning(ctx context.Context, client *api.Client, meta state.SnapshotFileMeta, foreign bool) string {
 	if meta.At.IsZero() {
 		return "" // the file is invalid, and the servers will reject it
 	}

@@ -126,7 +126,7 @@ func (n *sourceNode) visit(visit func(record) error) error {
 	if n.Size() > imports.MaxBatchBytes {
 		return fmt.Errorf("cannot import znode %.256q: it has %d bytes, and the limit is %d", n.Path, n.Size(), imports.MaxBatchBytes)
 	}
-	if err := n.Check(); err != nil {
+	if err := n.Validate(); err != nil {
 		return err
 	}
 	return visit(record{n.Item(), n.Size() + len(n.ACL)*grantWeight, func(b *batch) { b.Nodes = append(b.Nodes, n.ImportedNode) }})
