@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,44 +30,38 @@ func expectDigits(t *testing.T, a *agenttest.Agent, when string, want int) {
 	}
 }
 
-// advertise makes a server claim a protocol version, and waits until the others have noticed.
-func advertise(t *testing.T, server *agenttest.Agent, version int) {
-	t.Helper()
-	if err := server.ReadsLog(version); err != nil {
-		t.Fatal(err)
-	}
-	time.Sleep(10 * time.Second)
-}
-
 func save(t *testing.T, a *agenttest.Agent) string {
 	t.Helper()
 	return integration.AwaitResponse(t, a, "GET /v1/snapshot", http.StatusOK, "")
 }
 
-// A restore in a partly upgraded cluster gives long indexes (16 digits). A snapshot from such a
-// cluster must therefore get long ones when it is restored into new servers, or their numbers could
-// be lower.
+// saveAsEarlierRelease returns a snapshot as a release without short indexes has saved it.
+func saveAsEarlierRelease(t *testing.T, a *agenttest.Agent) string {
+	t.Helper()
+	meta, view, err := state.VerifySnapshotFile(strings.NewReader(save(t, a)), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var file strings.Builder
+	meta.ShortNumbers = false
+	if _, err := state.WriteSnapshotFile(&file, view, meta); err != nil {
+		t.Fatal(err)
+	}
+	return file.String()
+}
+
+// An earlier release gave long indexes (16 digits) after a restore. Its snapshot must therefore get
+// long ones when it is restored into new servers, or their numbers could be lower.
 func TestNumbersAfterARestore(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
-		c := agenttest.StartCluster(t, 3, 0)
-		upgraded := save(t, c.Leader())
-		advertise(t, c.Followers()[0], state.BaseVersion)
-		mixed := save(t, c.Leader())
-		c.Leader().Put(t, "/v1/snapshot", upgraded)
-		expectDigits(t, c.Leader(), "beside a server that was rolled back", 16)
-		advertise(t, c.Followers()[0], state.ProtocolVersion)
-		c.Leader().Put(t, "/v1/snapshot", upgraded)
-		expectDigits(t, c.Leader(), "in a cluster that has had long numbers", 16)
-		advertise(t, c.Followers()[0], state.BaseVersion)
-		var config struct{ Servers []struct{ Node string } }
-		if err := c.Leader().GetJSON(t.Context(), "/v1/operator/raft/configuration", &config); len(config.Servers) != 3 {
-			t.Errorf("no entry needed the new protocol, but after a rollback the servers are %v, %v", config.Servers, err)
-		}
-
-		for backup, digits := range map[string]int{upgraded: 13, mixed: 16} {
+		source := agenttest.Start(t)
+		current, earlier := save(t, source), saveAsEarlierRelease(t, source)
+		for backup, digits := range map[string]int{current: 13, earlier: 16} {
 			restored := agenttest.Start(t, agenttest.Name(fmt.Sprint("restored-", digits)))
 			restored.Put(t, "/v1/snapshot", backup)
 			expectDigits(t, restored, "after a restore into a new server", digits)
+			restored.Put(t, "/v1/snapshot", current)
+			expectDigits(t, restored, "after a further restore", digits)
 
 			dir := t.TempDir()
 			if err := os.WriteFile(filepath.Join(dir, datadir.RecoveryFile), []byte(backup), 0o600); err != nil {
@@ -82,10 +77,7 @@ func TestNumbersAfterARestore(t *testing.T) {
 func TestOwnSnapshotFromBeforeAnUpgradeHasShortNumbers(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 0)
-		advertise(t, c.Followers()[0], state.BaseVersion)
-		mixed := save(t, c.Leader())
-		advertise(t, c.Followers()[0], state.ProtocolVersion)
-		c.Leader().Put(t, "/v1/snapshot", mixed)
+		c.Leader().Put(t, "/v1/snapshot", saveAsEarlierRelease(t, c.Leader()))
 		expectDigits(t, c.Leader(), "after the restore", 13)
 	})
 }
@@ -144,13 +136,11 @@ func TestRecoveryJustAfterAnElectionHasShortNumbers(t *testing.T) {
 
 func TestNumbersAfterARecoveryFromAServer(t *testing.T) {
 	for name, c := range map[string]struct {
-		version, digits int
-		stops           bool // whether the other follower is down for a while at the end
+		digits   int
+		upgraded bool
 	}{
-		"all servers were upgraded":  {state.ProtocolVersion, 13, false},
-		"an upgraded server is down": {state.ProtocolVersion, 13, true},
-		"a server was rolled back":   {state.BaseVersion, 16, false},
-		"an older server is down":    {state.BaseVersion, 16, true},
+		"the data of this release":       {13, true},
+		"the data of an earlier release": {16, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.Virtual(t, func(t *testing.T) {
@@ -159,23 +149,21 @@ func TestNumbersAfterARecoveryFromAServer(t *testing.T) {
 					dirs[name] = t.TempDir()
 					return []agenttest.Option{agenttest.OnDisk(dirs[name])}
 				}))
-				survivor, other := cluster.Followers()[0], cluster.Followers()[1]
-				integration.AwaitResponse(t, cluster.Leader(), "POST /v1/operator/raft/transfer-leader?id="+survivor.NodeID(), http.StatusOK, "")
+				survivor := cluster.Leader()
 				time.Sleep(10 * time.Second)
-				advertise(t, other, c.version) // in the same term
-				if c.stops {
-					if err := other.Stop(); err != nil {
-						t.Fatal(err)
-					}
-					time.Sleep(time.Minute)
-				}
 				peers := fmt.Appendf(nil, `[{"id": %q}]`, survivor.NodeID())
 				for _, s := range append(cluster.Followers(), survivor) {
 					if err := s.Stop(); err != nil {
 						t.Fatal(err)
 					}
 				}
-				if err := os.WriteFile(filepath.Join(dirs[survivor.Name], "raft", consensus.PeersFile), peers, 0o600); err != nil {
+				raft := filepath.Join(dirs[survivor.Name], "raft")
+				if !c.upgraded {
+					if err := os.Remove(filepath.Join(raft, "upgraded.json")); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if err := os.WriteFile(filepath.Join(raft, consensus.PeersFile), peers, 0o600); err != nil {
 					t.Fatal(err)
 				}
 				survivor.Rerun()

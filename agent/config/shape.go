@@ -1,10 +1,9 @@
 package config
 
 import (
-	"slices"
 	"strings"
 
-	"github.com/agnivade/levenshtein"
+	"github.com/muster-sd/muster/internal/text/spelling"
 )
 
 // shape is the set of keys that an object may have, by their lower-case names.
@@ -98,18 +97,12 @@ func squash(name string) string {
 	return strings.ToLower(strings.NewReplacer("_", "", "-", "", ".", "").Replace(name))
 }
 
-// editDistance returns the number of insertions, deletions and substitutions that turn a into b. A
-// single swap of two letters counts as one edit. If a string is much longer than any key,
-// editDistance returns a large distance without computing it.
+// editDistance is [spelling.Distance], but returns a large distance without computing it if a string
+// is much longer than any key.
 func editDistance(a, b string) int {
 	const longest = 64
 	if len(a) > longest || len(b) > longest {
 		return longest
 	}
-	d := levenshtein.ComputeDistance(a, b)
-	letters := func(s string) []byte { return slices.Sorted(slices.Values([]byte(s))) }
-	if d == 2 && slices.Equal(letters(a), letters(b)) {
-		return 1 // a swap, as in "prot", which would otherwise be too far from a short key
-	}
-	return d
+	return spelling.Distance(a, b)
 }

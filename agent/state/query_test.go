@@ -1,12 +1,14 @@
 package state
 
 import (
+	"reflect"
 	"slices"
 	"testing"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 func TestServicesRead(t *testing.T) {
@@ -30,6 +32,25 @@ func TestServicesRead(t *testing.T) {
 	} {
 		if got := ServicesRead(c.q, c.blocks); !slices.Equal(got, c.want) {
 			t.Errorf("%T, blocks = %t: got %q, want %q", c.q, c.blocks, got, c.want)
+		}
+	}
+}
+
+// Package statetest finds the declarations by decoding a message without fields as every kind.
+// Tests in other packages would silently skip a type for which that fails.
+func TestEveryKindDecodesWithoutFields(t *testing.T) {
+	entry, _ := Encode(&TimeDelays{}, 0, mvcc.Origin{})
+	for _, cmd := range Commands() {
+		entry[0] = schema.commands.of(cmd).kind
+		if _, got, err := Decode(entry); !reflect.DeepEqual(got, cmd) {
+			t.Errorf("a %T is decoded as %+v: %v", cmd, got, err)
+		}
+	}
+	message, _ := EncodeQuery(&Usage{})
+	for _, q := range Queries() {
+		message[0] = schema.queries.of(q).kind
+		if got, err := DecodeQuery(message); !reflect.DeepEqual(got, q) {
+			t.Errorf("a %T is decoded as %+v: %v", q, got, err)
 		}
 	}
 }

@@ -20,7 +20,7 @@ type batchFailingStore struct {
 	alone, batched atomic.Int64
 }
 
-func (b *batchFailingStore) MayBatch() bool { return true }
+func (b *batchFailingStore) Limited() bool { return false }
 
 func (b *batchFailingStore) ApplyBatch(_ context.Context, o mvcc.WriteOptions, c *etcd.Batch) (*etcd.Batched, error) {
 	if o.Origin.Address == "" {

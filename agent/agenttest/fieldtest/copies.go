@@ -3,6 +3,7 @@ package fieldtest
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -52,7 +53,8 @@ func DeclaredFields(t testing.TB, dir, name string) Fields {
 	t.Helper()
 	types := map[string]ast.Expr{}
 	paths, _ := filepath.Glob(filepath.Join(dir, "*.go"))
-	for _, path := range paths {
+	responses, _ := filepath.Glob(filepath.Join(dir, "apitype", "*.go"))
+	for _, path := range append(responses, paths...) {
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
@@ -76,6 +78,10 @@ func (f Fields) addSource(types map[string]ast.Expr, typ ast.Expr, prefix string
 	switch typ := typ.(type) {
 	case *ast.Ident:
 		f.addSource(types, types[typ.Name], prefix)
+	case *ast.SelectorExpr:
+		if fmt.Sprint(typ.X) == "apitype" {
+			f.addSource(types, typ.Sel, prefix)
+		}
 	case *ast.StarExpr:
 		f.addSource(types, typ.X, prefix)
 	case *ast.ArrayType:

@@ -3,7 +3,7 @@ package cli
 import (
 	"strings"
 
-	"github.com/agnivade/levenshtein"
+	"github.com/muster-sd/muster/internal/text/spelling"
 )
 
 // Closest returns the candidate that is most similar to name, or the first such candidate if there
@@ -15,7 +15,7 @@ func Closest(name string, candidates []string) string {
 	}
 	best, distance := "", len(name)/3+2
 	for _, candidate := range candidates {
-		d := levenshtein.ComputeDistance(name, candidate)
+		d := spelling.Distance(name, candidate)
 		if len(name) > 2 && strings.HasPrefix(candidate, name) {
 			d = min(d, 1)
 		}

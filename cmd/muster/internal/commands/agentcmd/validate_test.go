@@ -55,7 +55,7 @@ data_dir = "` + dir + `"
 }
 
 func TestValidateServiceFiles(t *testing.T) {
-	samples, _ := filepath.Glob("../../../../configs/service-*")
+	samples, _ := filepath.Glob("../../../../../configs/service-*")
 	if len(samples) == 0 {
 		t.Fatal("no sample service files were found")
 	}

@@ -33,7 +33,7 @@ func TestExportOfASnapshotEqualsALiveOne(t *testing.T) {
 }
 
 func TestExportReadsSnapshotsOfEveryRelease(t *testing.T) {
-	files, _ := filepath.Glob("../e2e/testdata/formats/*/archive.tgz")
+	files, _ := filepath.Glob("../../e2e/testdata/formats/*/archive.tgz")
 	if len(files) == 0 {
 		t.Fatal("found no snapshots")
 	}
