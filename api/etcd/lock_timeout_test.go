@@ -23,6 +23,9 @@ type uncertainStore struct {
 	fail func() error
 }
 
+func (uncertainStore) Detach(ctx context.Context) context.Context { return ctx }
+func (uncertainStore) Limited() bool                              { return true }
+
 func (u uncertainStore) Apply(_ context.Context, _ mvcc.WriteOptions, cmd any) (result *etcd.Result, err error) {
 	write := *cmd.(*etcd.Write)
 	write.Quota = 1 << 30
