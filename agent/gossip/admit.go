@@ -39,6 +39,9 @@ func (a *admission) admit(c candidate, now time.Time) error {
 	if err := a.self.checkMember(c.meta); err != nil {
 		return err
 	}
+	if err := a.admitRelease(c, now); err != nil {
+		return err
+	}
 	if err := a.idConflict(c); err != nil {
 		return err
 	}

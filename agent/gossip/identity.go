@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
@@ -144,7 +143,7 @@ func (i *identity) checkMember(m meta) error {
 }
 
 // checkTags returns an error if a member's tags lack a required key, name another datacenter, or
-// announce an incompatible release or protocol version. A WAN pool accepts any datacenter.
+// announce an incompatible protocol version. A WAN pool accepts any datacenter.
 func (i *identity) checkTags(tags map[string]string) error {
 	for _, key := range []string{"role", "dc", "id", "vsn"} {
 		if tags[key] == "" {
@@ -154,18 +153,7 @@ func (i *identity) checkTags(tags map[string]string) error {
 	if dc := tags["dc"]; dc != i.datacenter && !i.wan {
 		return incident.OtherDatacenter.Mark(fmt.Errorf("it is in datacenter %q, but this pool is in %q", dc, i.datacenter))
 	}
-	return cmp.Or(checkRelease(tags[version.Tag]), checkVersions(tags, i.versions))
-}
-
-// checkRelease returns an error if a member's release is too old to run beside this one. Such a
-// server could apply the log differently, and such a client agent could misread responses.
-func checkRelease(release string) error {
-	if version.Compare(release, version.Previous) >= 0 {
-		return nil
-	}
-	return incident.OldRelease.Mark(fmt.Errorf("it runs Muster %.32s, but this agent runs only beside %s or later. "+
-		"Either upgrade all agents to %[2]s first, one at a time, or stop all agents, upgrade them to this release, and start them",
-		cmp.Or(release, "0.3 or earlier"), version.Previous))
+	return checkVersions(tags, i.versions)
 }
 
 // versions holds the protocol version that a member uses, and the range of versions that it

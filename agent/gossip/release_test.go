@@ -26,8 +26,8 @@ func TestOnlyThePreviousReleaseMayJoin(t *testing.T) {
 			if c.named == "" && err == nil {
 				continue
 			}
-			if _, listed := self.find(other.name); listed || c.named == "" || !incident.OldRelease.In(err) {
-				t.Fatalf("a join of release %q returns %v", c.release, err)
+			if m, _ := self.find(other.name); m.Status != Failed || m.CheckRelease() == nil || c.named == "" || !incident.OldRelease.In(err) {
+				t.Fatalf("a join of release %q returns %v, and its status is %v", c.release, err, m.Status)
 			}
 			for _, want := range []string{"runs Muster " + c.named, "upgrade all agents to " + version.Previous + " first", "stop all agents"} {
 				if !strings.Contains(err.Error(), want) {

@@ -4,8 +4,6 @@ import (
 	"net/netip"
 	"testing"
 	"time"
-
-	"github.com/muster-sd/muster/internal/version"
 )
 
 // deaf is an observer that does nothing.
@@ -122,7 +120,7 @@ func TestTableForgets(t *testing.T) {
 // A dropped member of another cluster is not added again by a state exchange. The other side may
 // list it as failed, with old tags that name no cluster.
 func TestTableAdoptsNoStranger(t *testing.T) {
-	raw, err := meta{incarnation: 7, tags: map[string]string{"role": RoleClient, "dc": "dc1", "id": nodeID(9), "vsn": "2", "vsn_min": "2", "vsn_max": "3", version.Tag: version.Muster}}.encode()
+	raw, err := meta{incarnation: 7, tags: map[string]string{"role": RoleClient, "dc": "dc1", "id": nodeID(9), "vsn": "2", "vsn_min": "2", "vsn_max": "3"}}.encode()
 	if err != nil {
 		t.Fatal(err)
 	}

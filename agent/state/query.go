@@ -52,7 +52,7 @@ type query[Q, R any] struct {
 	same func(a, b R) bool
 }
 
-// reply is the typed form of an [QueryResult].
+// reply is the typed form of a [QueryResult].
 type reply[R any] struct {
 	value   R
 	changed uint64

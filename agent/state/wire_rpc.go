@@ -121,7 +121,7 @@ func DecodeQuery(b []byte) (any, error) {
 	return q, nil
 }
 
-// EncodeQueryResult encodes an [QueryResult.Value]. Use [WriteQueryResult] for a value that can be large.
+// EncodeQueryResult encodes a [QueryResult.Value]. Use [WriteQueryResult] for a value that can be large.
 func EncodeQueryResult(value any) ([]byte, error) {
 	spec := schema.responses.of(value)
 	if spec == nil {

@@ -18,7 +18,7 @@ import (
 // This file encodes and decodes responses as streams, so that a large response need not be in
 // memory twice: once as rows, and once as bytes.
 
-// WriteQueryResult writes the encoding of an [QueryResult.Value] to w. It needs the same small amount of memory
+// WriteQueryResult writes the encoding of a [QueryResult.Value] to w. It needs the same small amount of memory
 // for a value of any size, and writes the same bytes each time that it is called with the same value.
 func WriteQueryResult(w io.Writer, value any) error {
 	spec := schema.responses.of(value)

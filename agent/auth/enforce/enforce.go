@@ -48,7 +48,7 @@ type Enforcer struct {
 	waiting map[*caller]bool // callers with blocking queries
 }
 
-// New returns a Rights with an empty cache.
+// New returns an Enforcer with an empty cache.
 func New(c Config) *Enforcer {
 	return &Enforcer{Config: c, rules: allRules, callers: cache.New[[sha256.Size]byte, *caller](maxCallers, maxCallerBytes).Join(c.Caches), waiting: map[*caller]bool{}}
 }
@@ -63,7 +63,7 @@ type caller struct {
 	visibility  func() string // cached result of [Visibility]
 	secret      acl.Secret
 
-	// Rights.mu guards the fields below.
+	// Enforcer.mu guards the fields below.
 	// table is the ACL table against which the permissions were last validated. The pointer is
 	// weak, so that idle callers do not keep old tables in memory.
 	table           weak.Pointer[acl.Table]
@@ -73,7 +73,7 @@ type caller struct {
 }
 
 // valid reports whether the caller's compiled permissions are still correct in v, and its token has
-// not expired at now. Rights.mu must be held.
+// not expired at now. Enforcer.mu must be held.
 func (a *caller) valid(v *state.View, now int64) bool {
 	if a.ExpiresAt != 0 && now >= a.ExpiresAt {
 		return false

@@ -68,12 +68,17 @@ func (m *Members) ServerName(id string) string {
 	return server.Name
 }
 
-// Resolve returns the RPC address of the server with the node ID.
+// Resolve returns the RPC address of the server with the node ID. It fails for a server whose
+// release is too old, so that this agent sends it neither requests nor the Raft log.
 func (m *Members) Resolve(id string) (string, error) {
-	if server, ok := m.Server(id); ok {
-		return server.ServerAddress(), nil
+	server, ok := m.Server(id)
+	if !ok {
+		return "", fmt.Errorf("no server with the ID %s is a member", id)
 	}
-	return "", fmt.Errorf("no server with the ID %s is a member", id)
+	if err := server.CheckRelease(); err != nil {
+		return "", fmt.Errorf("server %s is refused: %w", server.Name, err)
+	}
+	return server.ServerAddress(), nil
 }
 
 // ServerAddress returns the RPC address of the server with the node ID, which may be this agent. It
@@ -82,11 +87,10 @@ func (m *Members) ServerAddress(id string) string {
 	if id == m.ID {
 		return m.Address
 	}
-	address, err := m.Resolve(id)
-	if err != nil {
-		return id
+	if server, ok := m.Server(id); ok {
+		return server.ServerAddress()
 	}
-	return address
+	return id
 }
 
 // Watch watches the servers in the gossip pool until ctx is canceled. After each change, it calls

@@ -129,3 +129,12 @@ func (v *Versions) Outdated(id string) error {
 	}
 	return nil
 }
+
+// MayLead returns an error if a server must not become the leader, because its release is too old
+// or it is [Versions.Outdated].
+func (v *Versions) MayLead(id string) error {
+	if m, ok := v.Members.Server(id); ok && m.CheckRelease() != nil {
+		return m.CheckRelease()
+	}
+	return v.Outdated(id)
+}

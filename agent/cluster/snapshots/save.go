@@ -20,7 +20,7 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// Config configures an [Manager].
+// Config configures a [Manager].
 type Config struct {
 	// Version is the Muster version.
 	Version string
@@ -55,7 +55,7 @@ type Manager struct {
 
 var _ apitype.Snapshots = (*Manager)(nil)
 
-// New returns an Manager. The caller must close it.
+// New returns a Manager. The caller must close it.
 func New(cfg Config) *Manager {
 	return &Manager{Config: cfg, uploads: uploads{tempFile: cfg.TempFile}, restoring: make(chan struct{}, 1)}
 }

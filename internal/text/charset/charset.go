@@ -12,7 +12,7 @@ import (
 )
 
 // ErrNotUTF8 reports invalid UTF-8. Replacing the invalid bytes instead would silently alter a name,
-// a secret or an ACL rule.
+// a secret or an ACL rule. The library does replace an unpaired surrogate in UTF-16.
 var ErrNotUTF8 = errors.New("the text is not UTF-8, but probably in the system's regional encoding: save it as UTF-8")
 
 // Decode converts raw to UTF-8 with Unix line endings, as described at [NewReader].

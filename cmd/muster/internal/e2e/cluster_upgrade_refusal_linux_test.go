@@ -4,10 +4,14 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/consul/api"
+
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/internal/version"
 )
 
@@ -43,8 +47,10 @@ func TestOldReleaseIsRefused(t *testing.T) {
 					return resultOf(t, exec.Command(old, "doctor", "-http-addr="+refused.Address())).Out
 				})
 			}
-			if members, err := current.Client.Agent().Members(false); err != nil || len(members) != 1 {
-				t.Errorf("the new agent lists %d members, %v; want only itself", len(members), err)
+			members, err := current.Client.Agent().Members(false)
+			isRefused := func(m *api.AgentMember) bool { return m.Name == refused.Name && m.Status == int(gossip.Failed) }
+			if !slices.ContainsFunc(members, isRefused) {
+				t.Errorf("the new agent does not list the old one as failed: %v", err)
 			}
 		})
 	}
