@@ -56,6 +56,9 @@ type listing struct {
 	available bool
 	failed    bool // its own check is critical
 	nodeGone  bool // its node has left or failed
+	// returning is set if the agent has registered the instance again after its node had left, but the
+	// leader has not yet marked the node as alive. Nothing then keeps the instance out of discovery.
+	returning bool
 }
 
 func listingOf(s step, node, id string) (l listing) {
@@ -67,7 +70,7 @@ func listingOf(s step, node, id string) (l listing) {
 		if e.Node.Name == node && e.Service.ID == id {
 			l.attributes = attributes{e.Service.Port, e.Service.Weights.Passing, strings.Join(e.Service.Tags, ",")}
 			_, l.available = e.Weight(false)
-			l.failed = slices.ContainsFunc(e.Checks, hasFailed)
+			l.failed, l.returning = slices.ContainsFunc(e.Checks, hasFailed), alive == nil
 		}
 	}
 	return l
@@ -122,7 +125,7 @@ func (o *appHost) judge(a *app, steps []step) (returns int) {
 		}
 		cut, isCut := o.cutAt(s.at)
 		rejoins := isCut && !s.at.Before(cut.ended)
-		if rejoins && !before.nodeGone && cut.began.Before(sent) {
+		if rejoins && (!before.nodeGone || before.returning) && cut.began.Before(sent) {
 			sent = o.site.sentAfter(cut.began) // the cut has delayed the write
 		}
 		if now.failed && !before.failed {
