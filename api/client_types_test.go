@@ -21,6 +21,8 @@ func TestClientTypesHaveTheServersFields(t *testing.T) {
 	fieldtest.SameFields[client.DrainStatus](t, fieldtest.FieldsOf[listedDrain]())
 	// The client uses one type for current and for removed instances.
 	fieldtest.SameFields[client.Explanation](t, fieldtest.FieldsOf[apitype.ServiceReasons]().With("Removed.", fieldtest.FieldsOf[apitype.InstanceReasons]()))
+	fieldtest.SameFields[client.KVBatchLimits](t, fieldtest.FieldsOf[batchLimits]())
+	fieldtest.SameFields[client.KVBatchOp](t, fieldtest.FieldsOf[batchOp]())
 	fieldtest.SameFields[client.Overview](t, fieldtest.FieldsOf[overviewResponse](), "Verdict") // the client never requests it
 	fieldtest.SameFields[client.Shares](t, fieldtest.FieldsOf[serviceShares]())
 	fieldtest.SameFields[client.TrafficPolicy](t, fieldtest.FieldsOf[health.TrafficPolicy]())

@@ -73,7 +73,8 @@ func (c *call) jsonBody() ([]byte, error) {
 }
 
 // decodeJSON decodes text into v, and limits the memory that decoding takes. Every JSON request
-// body must be decoded by this function. failed is the prefix for error messages.
+// body, except that of a batch (see [decodeBatch]), must be decoded by this function. failed is the
+// prefix for error messages.
 //
 // It uses encoding/json, although responses are encoded with encoding/json/v2, because clients
 // compare the error messages of the older package.

@@ -47,6 +47,8 @@ func (c *call) recursive() bool {
 // it returns only their names.
 func getKey(c *call) (any, error) {
 	switch {
+	case c.enabled("history") && (c.has("keys") || c.recursive()):
+		return nil, badRequest("Conflicting flags: ?history applies to one key, and cannot be combined with ?recurse or ?keys; to read a prefix as it was, use ?at")
 	case c.has("keys"):
 		return listKeys(c)
 	case c.recursive():

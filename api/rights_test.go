@@ -48,6 +48,8 @@ func askedRoutes() []need {
 		{"GET /v1/kv/app/a", "", needs(allow(acl.Key, "app/a", acl.Read)), `"dg=="`},
 		{"PUT /v1/kv/app/a", "x", needs(writeKey), ""},
 		{"DELETE /v1/kv/app/a", "", needs(writeKey), ""},
+		{"GET /v1/kv-batch/app/", "", nil, ""},
+		{"PUT /v1/kv-batch/app/", `[{"Verb": "set", "Key": "app/a"}]`, needs(writeKey), ""},
 		{"PUT /v1/txn", `[{"KV": {"Verb": "set", "Key": "app/a"}}]`, needs(writeKey), ""},
 		{"PUT /v1/txn", `[{"KV": {"Verb": "get", "Key": "app/a"}}]`, needs(allow(acl.Key, "app/a", acl.Read)), `"dg=="`},
 		{"PUT /v1/kv/app/a?acquire=" + someID, "x", needs(writeKey), ""},

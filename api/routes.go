@@ -77,6 +77,7 @@ func routes() []route {
 func resources() []route {
 	return []route{
 		{pattern: "/v1/kv/*", kind: fair.LockWatch, uploader: writing(namedKey), body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, getKey}, {http.MethodPut, byState, putKey}, {http.MethodDelete, byState, deleteKey}}},
+		{pattern: "/v1/kv-batch/*", uploader: writing(someKeyBelow), body: inPutOrPost, verbs: []verb{{http.MethodGet, byHandler, readBatchLimits}, {http.MethodPut, byState, writeBatch}}},
 		{pattern: "/v1/txn", uploader: anyToken, body: inPutOrPost, verbs: put(byState, transact)},
 
 		{pattern: "/v1/session/create", uploader: anyToken, body: inPutOrPost, verbs: put(byState, createSession)},

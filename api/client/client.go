@@ -1,7 +1,7 @@
 // Package client calls the parts of Muster's HTTP API that Consul's Go client lacks: traffic
 // policies, traffic shares, drains, the consumers of a service, health overviews, explanations,
-// diagnoses, and locks with fencing tokens. Use [Client.Consul] for everything else. A [Balancer]
-// spreads a program's own calls over the instances of services.
+// diagnoses, batches of keys, and locks with fencing tokens. Use [Client.Consul] for everything else.
+// A [Balancer] spreads a program's own calls over the instances of services.
 //
 // A response with an error status is returned as an [api.StatusError]. The package sets no timeout
 // of its own. Only a request's context and the configured HTTP client limit how long the request
