@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"reflect"
+	"strconv"
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
@@ -47,6 +49,9 @@ func (e *trafficEditor) edit(service string, change func(*client.TrafficPolicy) 
 
 // replace replaces the whole policy of a service. It sends the user's JSON without decoding it, so
 // that the agent sees and rejects a rule with a missing or misspelled field.
+//
+// If the JSON has a ModifyIndex, the stored policy must still have that index. Otherwise a file that
+// was saved earlier would undo the changes that were made since.
 func (e *trafficEditor) replace(service string, policy json.RawMessage) error {
 	config, err := e.connection.Config()
 	if err != nil {
@@ -54,10 +59,41 @@ func (e *trafficEditor) replace(service string, policy json.RawMessage) error {
 	}
 	name, preview := url.PathEscape(service), new(client.TrafficPreview)
 	err = e.connection.CallJSON(config, http.MethodPost, "/v1/traffic-preview/"+name, url.Values{}, struct{ Policy json.RawMessage }{policy}, preview)
-	if err = e.recordPreview(preview, err); err == nil {
-		err = e.connection.CallJSON(config, http.MethodPut, "/v1/traffic/"+name, url.Values{}, policy, new(bool))
+	if err != nil {
+		return changeError(service, err)
+	}
+	var basis struct{ ModifyIndex *uint64 }
+	if err := json.Unmarshal(policy, &basis); err != nil {
+		return changeError(service, err)
+	}
+	conditions := url.Values{}
+	if basis.ModifyIndex != nil {
+		if *basis.ModifyIndex != preview.Policy.ModifyIndex {
+			e.preview = preview
+			return changeError(service, e.checkRepeated(service, *basis.ModifyIndex))
+		}
+		conditions.Set("cas", strconv.FormatUint(*basis.ModifyIndex, 10))
+	}
+	if err := e.recordPreview(preview, nil); err != nil {
+		return changeError(service, err)
+	}
+	var written bool
+	err = e.connection.CallJSON(config, http.MethodPut, "/v1/traffic/"+name, conditions, policy, &written)
+	if err == nil && !written {
+		err = client.ErrConflict
 	}
 	return changeError(service, err)
+}
+
+// checkRepeated is for a policy in e.preview that is based on an outdated index. It returns nil if that
+// policy equals the stored policy, so that applying the same file twice succeeds.
+func (e *trafficEditor) checkRepeated(service string, outdated uint64) error {
+	stored, err := e.policy(service)
+	if err != nil || reflect.DeepEqual(toHealthPolicy(stored), toHealthPolicy(e.preview.Policy)) {
+		return err
+	}
+	return fmt.Errorf("the data has ModifyIndex %d, but the policy has changed since, and now has %d; "+
+		`start again from "muster traffic show -format=json", or remove ModifyIndex to overwrite the change`, outdated, stored.ModifyIndex)
 }
 
 // recordPreview stores the result of a preview request in e.preview. It returns nil if the caller

@@ -51,7 +51,9 @@ weights only if you set -weight-meta, and Traefik only if you set -weight-tag.
 
 To replace the whole policy instead of one rule, pass the policy as DATA. DATA is JSON,
 @FILE to read a file, or - to read standard input. If DATA omits the field WeightMeta or
-WeightTag, that field keeps its stored value.`,
+WeightTag, that field keeps its stored value. If DATA has a ModifyIndex, as the output of
+"muster traffic show -format=json" does, the command fails rather than overwrite a policy
+that has changed since.`,
 		Examples: []cli.Example{
 			{Description: "Send 5% of the traffic to a canary", Line: "muster traffic set -tag=canary -percent=5 web"},
 			{Description: "Set the weight of each large instance", Line: "muster traffic set -tag=large -weight=3 web"},

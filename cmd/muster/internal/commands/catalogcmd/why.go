@@ -58,6 +58,7 @@ type whyRunner struct {
 	id         string // set if the argument is the ID of an instance
 	all        bool
 	changes    int
+	flags      *flag.FlagSet
 	format     cli.Format
 	now        func() time.Time
 }
@@ -67,7 +68,8 @@ func (r *whyRunner) Define(flags *flag.FlagSet) {
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.node, "node", "", "Show only instances on the node with this `name`.")
 	flags.BoolVar(&r.all, "all", false, "List each instance instead of summaries.")
-	flags.IntVar(&r.changes, "changes", shownChanges, "The `count` of changes to show for each instance.")
+	flags.IntVar(&r.changes, "changes", shownChanges, "The `count` of changes to show for each instance. Without this flag, only the latest change of an available instance is shown.")
+	r.flags = flags
 	r.format.Define(flags)
 }
 
@@ -146,6 +148,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 		printUnsynced(streams.Err, report.unsynced, report.age, r.all)
 	default:
 		report.now, report.changes = r.now(), r.changes
+		r.flags.Visit(func(f *flag.Flag) { report.changesGiven = report.changesGiven || f.Name == "changes" })
 		err = report.print(streams.Out)
 		warnOfShares(streams, agent, response)
 		r.noteContainerFaults(streams.Err, examined(), response.Instances)

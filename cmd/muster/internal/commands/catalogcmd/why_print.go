@@ -19,7 +19,7 @@ import (
 const (
 	// shownChanges is the default number of changes that are shown for an unavailable instance. For
 	// an available instance, only the latest change is shown, unless the instance was selected by
-	// its ID.
+	// its ID or -changes is set.
 	shownChanges = 5
 	// shownOutput is the number of characters of check output shown. The JSON format has the full
 	// output.
@@ -34,6 +34,7 @@ type whyReport struct {
 	registered, removedInstances []*client.Instance
 	now                          time.Time
 	changes                      int
+	changesGiven                 bool // the user has set -changes
 	// These fields come from the [examination] of the datacenter. unsynced lists the faults that
 	// keep other agents from syncing, age is the examination's formatted age, and gap says what it
 	// did not cover.
@@ -163,7 +164,7 @@ func (r *whyReport) instance(in *client.Instance) {
 	does, changes := "is available"+availabilityCaveat(in), r.changes
 	if !in.DNS.Configured.Answered {
 		does = "is UNAVAILABLE"
-	} else if r.id == "" {
+	} else if r.id == "" && !r.changesGiven {
 		changes = min(changes, 1)
 	}
 	r.line("")

@@ -95,10 +95,11 @@ func instanceNames(instances []*client.Instance) string {
 // are summarized together.
 func (r *whyReport) available() {
 	var special, plain []*client.Instance
+	detailed := r.id != "" || r.changesGiven
 	for _, in := range r.registered {
 		switch {
 		case !in.DNS.Configured.Answered:
-		case r.all || needsOwnBlock(in) || (r.id != "" && len(r.registered) <= shownBlocks):
+		case r.all || needsOwnBlock(in) || (detailed && len(r.registered) <= shownBlocks):
 			special = append(special, in)
 		default:
 			plain = append(plain, in)
