@@ -35,7 +35,7 @@ func (a *valueCompleter) valueOf(f *flag.Flag) []candidate {
 // uses for the value, such as "file" or "KEY".
 func (a *valueCompleter) candidatesFor(placeholder string) []candidate {
 	switch placeholder {
-	case "file", "directory", "path", "FILE", "PATH", "DIR", "COMMAND":
+	case "file", "directory", "path", "FILE", "PATH", "DIR", "FILE|DIR", "COMMAND":
 		return []candidate{{word: anyFile}}
 	case "DATA":
 		if a.word != "" && a.word[0] == '@' {

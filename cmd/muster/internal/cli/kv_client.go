@@ -21,6 +21,9 @@ type KVClient struct {
 	config     *api.Config
 	// Fence is the fencing token in the last response, or "" if the key is not locked.
 	Fence string
+	// Index is the index of the last response. HistoryFrom is the index at which the server's history
+	// begins, if the last response was the history of a key. Each is zero if the response lacks it.
+	Index, HistoryFrom uint64
 }
 
 // KV returns a client for the agent's KV store.
@@ -91,6 +94,8 @@ func (s *KVClient) Do(method, key string, parameters url.Values, body []byte, re
 	}
 	defer response.Body.Close()
 	s.Fence = response.Header.Get("X-Muster-Fence")
+	s.Index, _ = strconv.ParseUint(response.Header.Get("X-Consul-Index"), 10, 64)
+	s.HistoryFrom, _ = strconv.ParseUint(response.Header.Get("X-Muster-History-From"), 10, 64)
 	if response.StatusCode == http.StatusOK {
 		if err := json.NewDecoder(response.Body).Decode(result); err != nil {
 			return fmt.Errorf("cannot decode the response: %w", err)

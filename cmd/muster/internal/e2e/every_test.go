@@ -29,9 +29,9 @@ import (
 )
 
 // usable maps each command to arguments with which it succeeds if an agent responds. FOLDER stands
-// for an empty directory, and FILE for an existing file. The word "reads" marks a command that only
-// prints data, and can therefore be repeated. A command that prints anything other than data has no
-// -format flag.
+// for an empty directory, FILE for an existing file, and POLICY for the file of an ACL policy. The
+// word "reads" marks a command that only prints data, and can therefore be repeated. A command that
+// prints anything other than data has no -format flag.
 var usable = map[string]string{
 	"acl auth-method create":        "-name=ci -type=jwt -config={}",
 	"acl auth-method delete":        "-name=ci",
@@ -45,6 +45,7 @@ var usable = map[string]string{
 	"acl binding-rule update":       "-id=5ec4e755-0000-4000-8000-000000000001 -description=x",
 	"acl bootstrap":                 "",
 	"acl explain":                   "reads key a read",
+	"acl policy apply":              "POLICY",
 	"acl policy create":             "-name=p -rules=",
 	"acl policy delete":             "-name=p",
 	"acl policy list":               "reads",
@@ -101,6 +102,7 @@ var usable = map[string]string{
 	"kv get":                        "reads -keys",
 	"kv import":                     `[{"key":"a","flags":0,"value":""}]`,
 	"kv put":                        "a 1",
+	"kv sync":                       "FOLDER a",
 	"leave":                         "",
 	"lock":                          "jobs true",
 	"login":                         "-method=ci -bearer-token-file=FILE -token-sink-file=FOLDER/token",
@@ -199,13 +201,14 @@ func everyCommand(t *testing.T) []tried {
 		if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
 			t.Fatal(err)
 		}
+		policy := clitest.WriteFile(t, "p.hcl", "")
 		empty := filepath.Join(folder, "empty")
 		if err := os.Mkdir(empty, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		one := tried{Command: c, name: name, folder: empty, flags: flag.NewFlagSet("", flag.ContinueOnError)}
 		line, one.reads = strings.CutPrefix(line, "reads")
-		one.args = strings.Fields(strings.NewReplacer("FOLDER", empty, "FILE", file).Replace(line))
+		one.args = strings.Fields(strings.NewReplacer("FOLDER", empty, "FILE", file, "POLICY", policy).Replace(line))
 		c.New().Define(one.flags)
 		one.asks = one.flags.Lookup("http-addr") != nil
 		all = append(all, one)

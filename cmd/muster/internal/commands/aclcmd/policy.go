@@ -21,6 +21,7 @@ func policyCommand() *cli.Command {
 			{Description: "Allow writes to keys under app/", Line: `muster acl policy create -name=app -rules='key_prefix "app/" { policy = "write" }'`},
 		},
 		Children: []*cli.Command{
+			applyPolicyCommand(),
 			{
 				Name:     "create",
 				Summary:  "Create a policy",

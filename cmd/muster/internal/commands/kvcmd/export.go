@@ -32,7 +32,7 @@ type kvEntry struct {
 func kvExportCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "export",
-		Summary:   "Export keys as JSON",
+		Summary:   "Export keys as JSON, or as files in a directory",
 		Arguments: "[PREFIX]",
 		MaxArgs:   1,
 		Details: `Exports all keys if PREFIX is omitted or "/". Locks and indexes are not exported. The
@@ -42,9 +42,15 @@ Exits with 1 if the token may not read all keys under PREFIX, unless the binary 
 the name consul. The output then contains only the readable keys.
 
 With -snapshot, the keys come from a snapshot file, which is verified before any output.
-This needs no agent and no token, and ignores the connection flags.`,
+This needs no agent and no token, and ignores the connection flags.
+
+With -dir, each key becomes a file for "muster kv sync", and PREFIX is always a directory.
+The directory must be new, or contain only names that begin with a dot. Flags are not
+exported. Keys that cannot be files, such as "a" beside "a/b", are named and omitted. The
+command then exits with 1, unless all those keys are empty and end with a slash.`,
 		Examples: []cli.Example{
 			{Description: "Export a prefix", Line: "muster kv export service/ > service.json"},
+			{Description: "Write one file for each key", Line: "muster kv export -dir=config service/"},
 			{Description: "Get a deleted prefix back from a backup", Line: "muster kv export -snapshot=backup.snap service/ | muster kv import -"},
 			{Description: "Copy all keys to another cluster", Line: "muster kv export | muster kv import -http-addr=192.0.2.1:8500 -"},
 		},
@@ -55,6 +61,7 @@ This needs no agent and no token, and ignores the connection flags.`,
 type kvExportRunner struct {
 	connection cli.Connection
 	snapshot   string
+	dir        string
 }
 
 func (r *kvExportRunner) Define(flags *flag.FlagSet) {
@@ -67,11 +74,21 @@ func (r *kvExportRunner) Define(flags *flag.FlagSet) {
 		}
 		return nil
 	})
+	flags.Func("dir", "Write each key as a file into this `directory`.", func(path string) error {
+		r.dir = path
+		if path == "" {
+			return errors.New("the directory name must not be empty")
+		}
+		return nil
+	})
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 }
 
 func (r *kvExportRunner) Run(streams cli.Streams, args []string) error {
+	if r.dir != "" {
+		return r.exportDir(streams, append(args, "/")[0])
+	}
 	prefix := ""
 	if len(args) > 0 {
 		prefix = cli.ReadPrefix(args[0])

@@ -1,16 +1,16 @@
 package kvcmd
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
+	"slices"
 	"strings"
-	"sync/atomic"
 
 	"github.com/hashicorp/consul/api"
 
@@ -27,8 +27,8 @@ func kvImportCommand() *cli.Command {
 		MinArgs:   1,
 		MaxArgs:   1,
 		Details: `DATA is literal JSON, @FILE to read a file, or - to read standard input. Keys are
-written in order and overwrite existing keys. The import stops at the first error and is
-not rolled back.
+written in order, in batches, and overwrite existing keys. The import stops at the first
+error and is not rolled back. To change many keys as one write, use "muster kv sync".
 
 A file is validated first, so a malformed file changes nothing. Input from a pipe is
 imported up to the first malformed entry.`,
@@ -43,11 +43,6 @@ imported up to the first malformed entry.`,
 type kvImportRunner struct {
 	connection cli.Connection
 	prefix     string
-	// lastKey is the most recently written key.
-	lastKey string
-	// warning is the warning about the first imported key whose leading slash hides other keys from
-	// reads, or "". See [hiddenByWrite].
-	warning string
 }
 
 func (r *kvImportRunner) Define(flags *flag.FlagSet) {
@@ -75,25 +70,31 @@ func (r *kvImportRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	var imported atomic.Int64
+	agent, err := r.connection.Muster()
+	if err != nil {
+		return err
+	}
+	m := &importer{keys: keys, agent: agent, out: streams.Out}
 	end := func() {}
 	if !cli.IsTerminal(streams.Out) { // on a terminal, the output itself shows progress
-		end = streams.Progress(func() string { return fmt.Sprintf("Imported %d keys", imported.Load()) })
+		end = streams.Progress(func() string { return fmt.Sprintf("Imported %d keys", m.written.Load()) })
 	}
 	err = eachEntry(data, func(pair *api.KVPair) error {
-		if err := r.write(keys, pair); err != nil {
-			return err
+		pair.Key = r.prefix + pair.Key
+		if pair.Key == "" {
+			return errors.New("the key must not be empty")
 		}
-		fmt.Fprintf(streams.Out, "Imported: %s\n", pair.Key)
-		imported.Add(1)
-		return nil
+		return m.add(pair)
 	})
+	// Also write the entries that precede a malformed entry. An error in doing so concerns an earlier
+	// entry, and therefore takes precedence.
+	err = cmp.Or(m.flush(), err)
 	end()
-	if r.warning != "" {
-		fmt.Fprintln(streams.Err, r.warning)
+	if m.warning != "" {
+		fmt.Fprintln(streams.Err, m.warning)
 	}
 	if err != nil {
-		return importError(err, name, imported.Load(), imported.Load())
+		return importError(err, name, m.written.Load(), m.written.Load())
 	}
 	return nil
 }
@@ -134,24 +135,28 @@ func checkFile(data io.Reader) (good int64, err error) {
 	return good, err
 }
 
-// write stores one entry, with -prefix prepended to its key.
-func (r *kvImportRunner) write(keys *cli.KVClient, pair *api.KVPair) error {
-	pair.Key = r.prefix + pair.Key
-	if pair.Key == "" {
-		return fmt.Errorf("the key must not be empty")
+// checkValueField returns an error if an entry has no field "value" but has an unknown field, which is
+// probably a misspelling. Importing that entry would empty its key. Other entries may have unknown
+// fields, because other tools add their own.
+func checkValueField(key string, text json.RawMessage) error {
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(text, &fields); err != nil {
+		return err
 	}
-	var hidden string
-	if r.warning == "" {
-		hidden = hiddenByWrite(keys, pair.Key, r.lastKey)
+	var unknown []string
+	for name := range fields {
+		switch strings.ToLower(name) {
+		case "value":
+			return nil
+		case "key", "flags", "namespace", "partition":
+		default:
+			unknown = append(unknown, name)
+		}
 	}
-	if _, err := keys.Put(pair, url.Values{}); err != nil {
-		return fmt.Errorf("cannot write the key %q: %w", pair.Key, err)
+	if len(unknown) == 0 {
+		return nil
 	}
-	r.lastKey = pair.Key
-	if hidden != "" {
-		r.warning = hiddenWarning(pair.Key, hidden)
-	}
-	return nil
+	return fmt.Errorf(`the key %q has no field "value", but has the unknown field %.64q`, key, slices.Min(unknown))
 }
 
 // eachEntry streams an export and calls do for each entry.
@@ -169,6 +174,11 @@ func eachEntry(data io.Reader, do func(*api.KVPair) error) error {
 		}
 		if err != nil {
 			return fmt.Errorf("expected an object with key, flags and value: %w", unexpectedEOF(err))
+		}
+		if entry.Value == "" {
+			if err := checkValueField(entry.Key, text); err != nil {
+				return err
+			}
 		}
 		value, err := base64.StdEncoding.DecodeString(entry.Value)
 		if err != nil {

@@ -16,7 +16,7 @@ func kvCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "kv",
 		Summary:  "Read and write the key/value (KV) store",
-		Children: []*cli.Command{kvDeleteCommand(), kvDiffCommand(), kvExportCommand(), kvGetCommand(), kvHistoryCommand(), kvImportCommand(), kvPutCommand()},
+		Children: []*cli.Command{kvDeleteCommand(), kvDiffCommand(), kvExportCommand(), kvGetCommand(), kvHistoryCommand(), kvImportCommand(), kvPutCommand(), kvSyncCommand()},
 		Examples: []cli.Example{
 			{Description: "Write a value", Line: "muster kv put service/limit 100"},
 			{Description: "Read it back", Line: "muster kv get service/limit"},

@@ -1,0 +1,57 @@
+package aclcmd
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
+)
+
+func TestApplyPolicies(t *testing.T) {
+	const secret, read, write = "11111111-2222-4333-8444-555555555500", `operator = "read"`, `operator = "write"`
+	a := agenttest.Start(t, agenttest.Token(secret), agenttest.HCL(`acl { enabled = true  default_policy = "deny"  tokens { initial_management = "`+secret+`" } }`))
+	t.Chdir(t.TempDir())
+	policy := func(args ...string) clitest.Result {
+		return runLine("", append([]string{"acl", "policy", args[0], "-http-addr=" + a.HTTP, "-token=" + secret}, args[1:]...)...)
+	}
+	file := func(name, rules string) {
+		if err := os.WriteFile(name, []byte(rules), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	stored := func() api.ACLPolicy {
+		return clitest.DecodeJSON[api.ACLPolicy](t, policy("read", "-format=json", "-name=web").Out)
+	}
+	policy("create", "-name=web", "-description=kept", "-valid-datacenter=dc1", "-rules="+read)
+	policy("apply", ".").Check(t, clitest.Want{Err: "has no file named NAME.hcl", Code: 1})
+	file("db.hcl", read)
+	file("web.hcl", write)
+	file("README.md", "text")
+	file(".#web.hcl", "text")
+
+	// An invalid file prevents all writes, including those of earlier files.
+	for _, c := range []struct{ name, rules, want string }{
+		{"x.hcl", `key_prefx "" { policy = "read" }`, `"key_prefx" (line 1:1) is ignored`},
+		{"x.hcl", `key_prefix "" {`, "Failed to parse"},
+		{"x y.hcl", read, "invalid Name"},
+		{"x.txt", read, "must be named NAME.hcl"},
+		{"web.hcl", read, `define the policy "web"`},
+		{"global-management.hcl", read, "built-in"},
+	} {
+		policy("apply", ".", clitest.WriteFile(t, c.name, c.rules)).Check(t, clitest.Want{Err: c.want, Code: 1})
+	}
+	changes := clitest.Lines("create    db", "--- db (absent)", "+++ db.hcl", "@@ -0,0 +1,1 @@", "+"+read,
+		"update    web", "--- web (stored)", "+++ web.hcl", "@@ -1,1 +1,1 @@", "-"+read, "+"+write)
+	policy("apply", "-dry-run", ".").Check(t, clitest.Want{Out: changes + "Dry run: no policy was changed.\n"})
+	policy("apply", ".").Check(t, clitest.Want{Out: changes})
+	first := stored()
+	policy("apply", ".", "."+string(filepath.Separator)+"web.hcl").Check(t, clitest.Want{Out: "unchanged db\nunchanged web\n"})
+	if p := stored(); p.ModifyIndex != first.ModifyIndex || p.Rules != write || p.Description != "kept" || strings.Join(p.Datacenters, ",") != "dc1" {
+		t.Errorf("the policy is %+v, and had the index %d", p, first.ModifyIndex)
+	}
+}
