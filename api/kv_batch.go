@@ -23,6 +23,11 @@ import (
 // /v1/txn, because none of its operations returns values or affects more than one key. The Raft log
 // stores a batch as an ordinary [health.Transaction], which servers of every release can apply.
 
+// emptyPrefixIndex stands for the index of a prefix without keys in the condition of a batch. The
+// index of a list is unsuitable there, because changes outside an empty prefix can raise that index.
+// A prefix with keys always has a higher index.
+const emptyPrefixIndex = 1
+
 // batchOp is one operation of a batch.
 type batchOp struct {
 	Verb  kv.Verb
@@ -181,11 +186,17 @@ func (c *call) checkBatchKey(o *batchOp) error {
 // has a condition on the changed key.
 func (c *call) checkPrefixIndex(want uint64) error {
 	o := mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter()}
-	_, meta, err := c.h.Store.Read(c.r.Context(), o, &kv.Keys{Prefix: c.rest, Separator: "/"})
-	if err == nil && meta.Index != want {
+	keys, meta, err := c.h.Store.Read(c.r.Context(), o, &kv.Keys{Prefix: c.rest, Separator: "/"})
+	if err != nil {
+		return err
+	}
+	if len(keys.([]string)) == 0 {
+		meta.Index = emptyPrefixIndex
+	}
+	if meta.Index != want {
 		return refuse(http.StatusConflict, "Nothing was written: the prefix %.256q has changed, and its index is now %d instead of %d", c.rest, meta.Index, want)
 	}
-	return err
+	return nil
 }
 
 // batchConflict returns the error for a batch whose operations have failed with errs.

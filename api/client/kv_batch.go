@@ -11,12 +11,18 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
+// EmptyPrefixIndex stands for the index of a prefix without keys in [KVBatch.Index]. The
+// index of a list is unsuitable there, because changes outside an empty prefix can raise that index.
+// A prefix with keys always has a higher index.
+const EmptyPrefixIndex = 1
+
 // KVBatch is a change of many keys that takes effect as one write.
 type KVBatch struct {
 	// Prefix is a prefix that all keys of the operations have. It may be empty.
 	Prefix string
 	// Index, unless it is zero, is the index that a list of the prefix must still have just before
-	// the write. Only the conditions of the operations are checked atomically with the write.
+	// the write. Use [EmptyPrefixIndex] for a prefix without keys. Only the conditions of the
+	// operations are checked atomically with the write.
 	Index uint64
 	Ops   []KVBatchOp
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -22,6 +23,9 @@ func readStored(connection *cli.Connection, prefix string) (storedKeys, uint64, 
 	pairs, err := keys.List(prefix)
 	if err != nil {
 		return nil, 0, err
+	}
+	if len(pairs) == 0 {
+		return storedKeys{}, client.EmptyPrefixIndex, nil
 	}
 	stored := make(storedKeys, len(pairs))
 	for _, pair := range pairs {

@@ -98,6 +98,16 @@ func TestSync(t *testing.T) {
 	kvAt(a.HTTP, "sync", "-delete", dir, "app/").Check(t, clitest.Want{Out: fmt.Sprintf("Synced: 0 added, 0 changed, 0 deleted, 3 unchanged.\nIndex: %d\n", report.Index)})
 }
 
+func TestSyncOfAnEmptyPrefixIgnoresChangesElsewhere(t *testing.T) {
+	a, dir := agenttest.Start(t), dirOf(t, "a=1")
+	a.Put(t, "/v1/kv/other", "1")
+	index := clitest.DecodeJSON[syncReport](t, kvAt(a.HTTP, "sync", "-dry-run", "-format=json", dir, "p").Out).Index
+	kvAt(a.HTTP, "delete", "-recurse", "") // raises the index of a list of any empty prefix
+	if got := kvAt(a.HTTP, "sync", fmt.Sprint("-check-index=", index), dir, "p"); got.Code != 0 {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestSyncOverwritesNoChangeAfterItsRead(t *testing.T) {
 	a := agenttest.Start(t)
 	for i, c := range []struct{ name, flag, key, err string }{
