@@ -27,7 +27,7 @@ func TestComplete(t *testing.T) {
 	t.Setenv("MUSTER_HTTP_ADDR", stub.Address())
 	for _, test := range []struct{ line, want string }{
 		{"vers", "version"},
-		{"kv ", "delete diff export get history import put"},
+		{"kv ", "delete diff export get history import put sync"},
 		{"kv nonsense ", ""},
 		{"nonsense ", ""},
 		{"version -", "-format="},

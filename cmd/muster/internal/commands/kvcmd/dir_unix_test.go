@@ -39,6 +39,17 @@ func TestReadDir(t *testing.T) {
 	}
 }
 
+func TestReplacedLinkIsNoticed(t *testing.T) {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	if err = errors.Join(err, os.Mkdir(dir+"/..v2", 0o700), os.Symlink("..v2", dir+"/a")); err != nil {
+		t.Fatal(err)
+	}
+	r := &dirReader{dir: dir, links: map[string]string{"a": "..v1"}}
+	if err := r.checkLinks(); err == nil || !strings.Contains(err.Error(), "changed while") {
+		t.Errorf("got %v", err)
+	}
+}
+
 // On a file system that ignores case, the second of two similar names already exists.
 func TestCreateFileReusesNoExistingName(t *testing.T) {
 	root, err := os.OpenRoot(t.TempDir())

@@ -78,6 +78,7 @@ func TestSync(t *testing.T) {
 		{"-check-index=1", dir, "app"}:   fmt.Sprintf("its index is now %d instead of 1", before),
 		{"-check-index=0", dir, "app"}:   "must be a positive integer",
 		{"-delete", dirOf(t, ""), "app"}: "has no files",
+		{"-diff", dir + "/absent", "a"}:  "cannot read the directory",
 		{"-delete", dir, ""}:             "must not be empty",
 		{"-delete", dir, "/"}:            "cannot be combined",
 		{"-delete", dir, "/app"}:         `did you mean "app"?`,
@@ -174,7 +175,7 @@ func TestExportToADirectory(t *testing.T) {
 	a.Put(t, "/v1/kv/app/a/with%20space", "1")
 	a.Put(t, "/v1/kv/apple", "1")
 	dir := filepath.Join(t.TempDir(), "new")
-	kvAt(a.HTTP, "export", "-dir="+dir, "app").Check(t, clitest.Want{Out: "Exported 1 of 2 keys to " + dir + "\n", Err: `"app/" cannot be a file`})
+	kvAt(a.HTTP, "export", "-dir="+dir, "app").Check(t, clitest.Want{Out: "Exported 1 of 2 keys to " + dir + "\n", Err: `"app/" cannot be a file: the name ends with a slash`})
 	kvAt(a.HTTP, "export", "-dir="+dir, "app").Check(t, clitest.Want{Err: `must be new or empty, but contains "a"`, Code: 1})
 	a.Put(t, "/v1/kv/app/a", "1")
 	dir = t.TempDir()
@@ -197,6 +198,11 @@ func TestImportInBatches(t *testing.T) {
 		clitest.Want{Out: out.String(), Err: `entry 2003 of the argument: cannot write the key "blocked"`, Code: 1})
 	if pair := pairOf(t, a, "k1500"); batches.Load() != 3 || pair.Flags != 3 || string(pair.Value) != "one" {
 		t.Errorf("%d batches have stored %+v", batches.Load(), pair)
+	}
+	batches.Store(0)
+	large := fmt.Sprintf(`{"key":"large","value":%q},`, strings.Repeat("A", importBatchBytes))
+	if got := kvAt(proxy, "import", "["+strings.Repeat(large, 4)+`{"key":"small"}]`); got.Code != 0 || batches.Load() != 2 {
+		t.Errorf("%d batches for four large values, want 2: %s", batches.Load(), got.Err)
 	}
 	kvAt(a.HTTP, "get", "later").Check(t, clitest.Want{Err: "later", Code: 1})
 	kvAt(a.HTTP, "import", `[{"key":"k0","vaule":"b25l"}]`).Check(t, clitest.Want{Err: `has no field "value", but has the unknown field "vaule"`, Code: 1})
