@@ -20,6 +20,11 @@ const (
 	linkPause    = time.Minute
 	// statsLimit is the timeout for requesting the statistics of a server.
 	statsLimit = time.Second
+	// firstReportLimit is how long a request waits for Autopilot's first report after an election.
+	// That report is late if a dead server lets the poll time out. firstReportInterval is how often
+	// the request checks for the report.
+	firstReportLimit    = 2 * time.Second
+	firstReportInterval = 20 * time.Millisecond
 	// repairInterval is how often this server checks whether its state has diverged. adoptLimit is
 	// the timeout for fetching the state from the leader, and for saving it. repairRepeat is how
 	// often a persistent repair failure is logged, and the maximum backoff between attempts to

@@ -90,7 +90,7 @@ func (s *Server) operateHere(ctx context.Context, op operation) ([]byte, error) 
 	case opTransfer:
 		err = s.transfer(ctx, op.ID)
 	case opHealth:
-		out = s.autopilotState()
+		out, err = s.autopilotState(ctx)
 	default:
 		err = &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the operation %q needs a newer Muster", op.Name)}
 	}
@@ -177,17 +177,55 @@ func (s *Server) transferLeadership(ctx context.Context, id string) error {
 	return err
 }
 
-// autopilotState returns Autopilot's view of the servers. A leader that has not polled them yet
-// reports only itself.
-func (s *Server) autopilotState() apitype.AutopilotState {
-	report := s.Autopilot.Report()
-	if report == nil {
-		self, _ := s.Stats(context.Background(), s.Replica.ID) // never fails for this server
-		healthy := !self.Full && self.Trouble == ""
-		report = &leader.Report{Healthy: len(s.Replica.Node.Peers()) == 1 && healthy, Leader: s.Replica.ID, Servers: []leader.ServerHealth{{
-			ID: s.Replica.ID, Name: s.Name, Address: s.Members.ServerAddress(s.Replica.ID), Status: 1, Version: s.Version,
-			Stats: self, Responded: true, Leader: true, Voter: true, Healthy: healthy, Reason: self.Trouble, StableSince: s.Started,
-		}}}
+// autopilotReport returns Autopilot's newest report. A new leader has none until it has polled the
+// servers, so autopilotReport waits for up to firstReportLimit, and then uses [Server.unpolledReport].
+func (s *Server) autopilotReport(ctx context.Context) (*leader.Report, error) {
+	limit := time.After(firstReportLimit)
+	for {
+		if report := s.Autopilot.Report(); report != nil {
+			return report, nil
+		}
+		if !s.Replica.Node.Leading() {
+			return nil, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
+		}
+		if len(s.Replica.Node.Peers()) == 1 {
+			return s.unpolledReport(ctx), nil // there is no other server to poll
+		}
+		select {
+		case <-time.After(firstReportInterval):
+		case <-limit:
+			return s.unpolledReport(ctx), nil
+		case <-ctx.Done():
+			return nil, replica.Error(ctx.Err())
+		}
+	}
+}
+
+// unpolledReport lists every server of the Raft configuration, but has statistics only for this
+// server. The other servers do not count as healthy. They have no Reason, because no fault has been
+// observed, and the doctor reports each Reason as a fault.
+func (s *Server) unpolledReport(ctx context.Context) *leader.Report {
+	report := &leader.Report{Healthy: true, Leader: s.Replica.ID}
+	for _, p := range s.Replica.Node.Peers() {
+		h := leader.ServerHealth{ID: p.ID, Address: s.Members.ServerAddress(p.ID), Voter: p.Voter}
+		if p.ID == s.Replica.ID {
+			h.Stats, _ = s.Stats(ctx, p.ID) // never fails for this server
+			h.Name, h.Status, h.Version, h.StableSince = s.Name, gossip.Alive, s.Version, s.Started
+			h.Responded, h.Leader, h.Healthy, h.Reason = true, true, !h.Stats.Full && h.Stats.Trouble == "", h.Stats.Trouble
+		} else if m, ok := s.Members.Server(p.ID); ok {
+			h.Name, h.Status = m.Name, m.Status
+		}
+		report.Healthy = report.Healthy && h.Healthy
+		report.Servers = append(report.Servers, h)
+	}
+	return report
+}
+
+// autopilotState returns Autopilot's view of the servers.
+func (s *Server) autopilotState(ctx context.Context) (apitype.AutopilotState, error) {
+	report, err := s.autopilotReport(ctx)
+	if err != nil {
+		return apitype.AutopilotState{}, err
 	}
 	out := apitype.AutopilotState{AutopilotHealth: apitype.AutopilotHealth{
 		Healthy: report.Healthy, FailureTolerance: report.FailureTolerance, Stalled: report.Stalled, Servers: []apitype.ServerHealth{},
@@ -204,7 +242,7 @@ func (s *Server) autopilotState() apitype.AutopilotState {
 		}
 		out.Servers = append(out.Servers, shown)
 	}
-	return out
+	return out, nil
 }
 
 // name formats a server's name and ID for use in messages.
