@@ -33,6 +33,10 @@ type change struct {
 	targets        map[place]bool
 	// mixed is set if the checks in the merged events do not all have the same name.
 	mixed bool
+	// interrupted is set once an older event of the opposite kind has been seen: a node that came
+	// back before these nodes went down, or the reverse. A still older event then belongs to a
+	// separate outage. It is merged only if it concerns one of the targets, which is then flapping.
+	interrupted bool
 }
 
 // changes builds the list of recent changes for a report. It merges similar events, and omits those
@@ -152,8 +156,11 @@ func (all *changes) note(s Step, e event) {
 	if e.kind == NodeCheck {
 		key.nodeCheck = e.check
 	}
+	if e.kind == NodeFailed && all.sees(e) {
+		all.interruptOpposite(key)
+	}
 	c := all.open[key]
-	merges := c != nil && c.oldest-s.At <= mergeMillis
+	merges := c != nil && c.oldest-s.At <= mergeMillis && (!c.interrupted || c.targets[placeOf(e.node, e.id)])
 	if (!merges && len(all.all) == all.limit) || !all.sees(e) {
 		return
 	}
@@ -164,6 +171,19 @@ func (all *changes) note(s Step, e event) {
 	c.oldest, c.mixed = s.At, c.mixed || e.check != c.latest.check
 	c.targets[placeOf(e.node, e.id)] = true
 	c.events++
+}
+
+// interruptOpposite interrupts the open change of nodes that came back if key stands for a node that
+// went down, and the reverse.
+func (all *changes) interruptOpposite(key changeKey) {
+	if key.severity == OK {
+		key.severity = Critical
+	} else {
+		key.severity = OK
+	}
+	if c := all.open[key]; c != nil {
+		c.interrupted = true
+	}
 }
 
 func (all *changes) sees(e event) bool {

@@ -159,6 +159,34 @@ func TestUnknownStatusIsNotReportedAsPassing(t *testing.T) {
 	}
 }
 
+func TestSeparateOutagesAreNotMerged(t *testing.T) {
+	turn := func(status health.Status) func(string) edit {
+		return func(node string) edit {
+			return func(_ *catalog.Txn, h *health.Txn) {
+				h.SetCheck(health.Check{Node: node, ID: health.SerfHealth, Status: status})
+			}
+		}
+	}
+	down, up := turn(health.Critical), turn(health.Passing)
+	for want, edits := range map[string][]edit{
+		"node b went down; node a came back; node a went down":                   {down("a"), up("a"), down("b")},
+		"node b came back; node b went down; node a came back; node a went down": {down("a"), up("a"), down("b"), up("b")},
+		"2 nodes came back; 2 nodes went down":                                   {down("a"), down("b"), up("a"), up("b")},
+		"node a went down (2 times); node a came back":                           {down("a"), up("a"), down("a")},
+	} {
+		before := []edit{register("web", "a", passing), register("web", "b", passing), up("a"), up("b")}
+		var got []string
+		for _, c := range Build(&Query{}, after(append(before, edits...)...).source()).Changes {
+			if c.Kind == NodeFailed {
+				got = append(got, c.Text)
+			}
+		}
+		if strings.Join(got, "; ") != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestAbsent(t *testing.T) {
 	web := register("web", "a", passing)
 	rename := func(c *catalog.Txn, _ *health.Txn) { c.SetService(catalog.Service{Node: "a", ID: "web", Name: "shop"}) }
