@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/registration"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // checkAddresses reports instances with invalid addresses, once for each service. It reads the catalog, because
@@ -30,6 +31,6 @@ func (f *findings) checkAddresses(ctx context.Context, v *state.View) {
 		f.add(apitype.Finding{Kind: kindInvalidAddress.code, Node: n.Name, Service: s.Name,
 			Summary: fmt.Sprintf("Instance %s of service %s on %s has an invalid address: %s.", shorten(s.ID), shorten(s.Name), n.Name, faults[0]),
 			Fix:     "Register it again with a valid address. Other instances of the service may have the same mistake.",
-			Command: "muster why " + operand(s.Name)})
+			Command: "muster why " + shell.Operand(s.Name)})
 	}
 }

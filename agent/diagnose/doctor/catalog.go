@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/shell"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -35,7 +36,7 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 	for _, s := range summary.Services {
 		if s.Counts.Passing > s.Drained {
 			if s.Drained > s.WithDrain {
-				f.note(checkService, `A traffic policy gives weight 0 to %d of the instances of %s; "muster traffic show %s" lists the rules.`, s.Drained-s.WithDrain, s.Name, operand(s.Name))
+				f.note(checkService, `A traffic policy gives weight 0 to %d of the instances of %s; "muster traffic show %s" lists the rules.`, s.Drained-s.WithDrain, s.Name, shell.Operand(s.Name))
 			}
 			if s.Counts.Critical == 0 && (s.Counts.Warning == 0 || warned == maxNotes) {
 				continue
@@ -53,7 +54,7 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 			return
 		}
 		available := health.Distribute(entries, health.Caller{OnlyPassing: d.OnlyPassing()}).First() != nil
-		out := apitype.Finding{Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + operand(s.Name)}
+		out := apitype.Finding{Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + shell.Operand(s.Name)}
 		started := slices.DeleteFunc(slices.Clone(entries), func(e health.Entry) bool {
 			return d.Surveyor.Now().UnixMilli() < overview.StartingUntil(&e, f.view.StartOf)
 		})
@@ -158,7 +159,7 @@ func failingChecks(entries []health.Entry, onlyPassing bool) (failing int, examp
 			switch {
 			case !excludes(c, onlyPassing):
 			case strings.HasPrefix(c.ID, health.ServiceMaintenancePrefix):
-				other = fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable -service=%s" at an agent of that node ends it.`, e.Node.Name, shellWord(c.ServiceID))
+				other = fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable -service=%s" at an agent of that node ends it.`, e.Node.Name, shell.Quote(c.ServiceID))
 			case c.ID == health.NodeMaintenance:
 				other = fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable" there ends it.`, e.Node.Name)
 			case c.ID == health.SerfHealth:
@@ -190,7 +191,7 @@ func (d *Doctor) checkBridges(ctx context.Context, o mvcc.ReadOptions, f *findin
 	for _, info := range bridges {
 		b := info.Bridge
 		nodes[b.NodeName()] = true
-		out := apitype.Finding{Kind: kindBridgeSkips.code, Node: b.NodeName(), Command: "muster bridge read " + operand(b.Name)}
+		out := apitype.Finding{Kind: kindBridgeSkips.code, Node: b.NodeName(), Command: "muster bridge read " + shell.Operand(b.Name)}
 		switch {
 		case b.Status.Frozen != "":
 			out.Kind, out.Summary = kindBridgeFrozen.code, fmt.Sprintf("Bridge %s is frozen: %s.", b.Name, b.Status.Frozen)

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // DNSServer is the part of an agent's DNS server that tests its own port and its recursors.
@@ -37,7 +38,7 @@ func (p *Prober) probeRecursors(ctx context.Context) (faults []Fault) {
 func (f *findings) remedyFor(node string, fault Fault) (fix, command string) {
 	fix, command = kinds[fault.Kind].fix, kinds[fault.Kind].command
 	if at := fault.Recursor; at.IsValid() && f.mayRead(acl.Agent, node) {
-		command = fmt.Sprintf("dig @%s -p %d example.com", shellWord(at.Addr().String()), at.Port())
+		command = fmt.Sprintf("dig @%s -p %d example.com", shell.Quote(at.Addr().String()), at.Port())
 	}
 	if fault.Labelled {
 		fix = labelFix(kinds[fault.Kind])

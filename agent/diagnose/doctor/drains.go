@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // checkDrains adds a note for each drain. It adds a warning instead if the drain is older than
@@ -52,9 +53,9 @@ func describeDrain(d *health.Drain) string {
 }
 
 func undrainCommand(t health.DrainTarget) string {
-	command := "muster undrain -node=" + shellWord(t.Node)
+	command := "muster undrain -node=" + shell.Quote(t.Node)
 	if t.ServiceID != "" {
-		command += " -id=" + shellWord(t.ServiceID) + " " + operand(t.Service)
+		command += " -id=" + shell.Quote(t.ServiceID) + " " + shell.Operand(t.Service)
 	}
 	return command
 }

@@ -290,21 +290,3 @@ func nameList(names []string) string {
 	}
 	return strings.Join(names, ", ")
 }
-
-// shellWord quotes a name for a POSIX shell. Names come from users, and appear in commands that
-// operators paste into a shell, so an unquoted name could inject a command.
-func shellWord(name string) string {
-	if name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:") == "" {
-		return name
-	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-}
-
-// operand is like shellWord for the last argument of a command. If the name begins with a hyphen,
-// operand puts "--" before it, so that the command does not parse it as a flag.
-func operand(name string) string {
-	if strings.HasPrefix(name, "-") {
-		return "-- " + shellWord(name)
-	}
-	return shellWord(name)
-}

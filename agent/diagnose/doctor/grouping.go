@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // relation holds the extra facts about a finding that are needed to group findings by cause, and
@@ -244,7 +245,7 @@ func distinct(names []string) []string {
 // findings on several nodes can share a remedy.
 
 func nodeIdentity(node, datacenter string) string {
-	return "-node-identity=" + shellWord(node+":"+datacenter)
+	return "-node-identity=" + shell.Quote(node+":"+datacenter)
 }
-func forceLeave(node string) string { return "muster force-leave " + operand(node) }
-func prune(node string) string      { return "muster force-leave -prune " + operand(node) }
+func forceLeave(node string) string { return "muster force-leave " + shell.Operand(node) }
+func prune(node string) string      { return "muster force-leave -prune " + shell.Operand(node) }

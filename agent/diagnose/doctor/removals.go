@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // removalsIn returns the services and tags that have lost their last instance.
@@ -127,7 +128,7 @@ func (f *findings) checkRemovals(removals []overview.Removal, members []gossip.M
 		if (callers[r] == nil && !early[r] && !agentLeft) || !f.sees(acl.Node, r.Node) || !f.sees(acl.Service, r.Service) {
 			continue
 		}
-		out, name := apitype.Finding{Node: r.Node, Service: r.Service, Command: "muster why " + operand(r.Service)}, "Service "+r.Service
+		out, name := apitype.Finding{Node: r.Node, Service: r.Service, Command: "muster why " + shell.Operand(r.Service)}, "Service "+r.Service
 		if r.Tag != "" {
 			name = fmt.Sprintf("The tag %q of service %s", r.Tag, r.Service)
 		}
@@ -167,9 +168,9 @@ const (
 func acknowledgeFix(service, tag string) string {
 	action, selector := "remove its other traffic rules, and set this one", "-all" // other rules take precedence over -all
 	if tag != "" {
-		action, selector = "set this rule", "-tag="+shellWord(tag)
+		action, selector = "set this rule", "-tag="+shell.Quote(tag)
 	}
-	return fmt.Sprintf("If it is meant to have no instance, %s until it needs traffic again: muster traffic set %s -weight=0 %s", action, selector, operand(service))
+	return fmt.Sprintf("If it is meant to have no instance, %s until it needs traffic again: muster traffic set %s -weight=0 %s", action, selector, shell.Operand(service))
 }
 
 // checkRepeatedRemovals adds a note for each service that repeatedly loses its last instance while

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // Report is an agent's response to a survey. It holds the facts that only the agent itself can
@@ -331,7 +332,7 @@ func (f *findings) checkRejected(r Report) {
 			out.Fix, out.Command = fmt.Sprintf("Correct the definition (%s), and reload the agent.", e.Cause), reloadCommand
 		case r.ACLs && e.Service != "":
 			out.Fix = fmt.Sprintf(`Create a suitable token, set it as "token" in the definition, and run "%s" on that host.`, reloadCommand)
-			out.Command = "muster acl token create -service-identity=" + shellWord(e.Service)
+			out.Command = "muster acl token create -service-identity=" + shell.Quote(e.Service)
 			if r.DockerServices {
 				out.Fix += " For labelled containers, set it as acl.tokens.config_file_service_registration instead."
 			}
@@ -356,7 +357,7 @@ func expiring(r Report, c certs.Expiring) apitype.Finding {
 	case c.Issuer != "":
 		what = fmt.Sprintf("CA certificate %q in the chain of %s", c.Issuer, c.File)
 		out.Fix = "Get a new certificate and chain from your CA, and replace that file and its key."
-		out.Command = "openssl storeutl -noout -text -certs " + shellWord(c.File)
+		out.Command = "openssl storeutl -noout -text -certs " + shell.Quote(c.File)
 	case c.File == "":
 		what, out.Fix, out.Command = "auto_encrypt certificate", "Its renewal is failing. The agent's log has the cause.", logCommand
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // checkSharedNodes reports the problems of shared nodes, which are catalog nodes whose instances
@@ -52,7 +53,7 @@ func (f *findings) checkSharedInstances(v *state.View, node string, now time.Tim
 	warn := func(ids map[string][]string, kind, problem, fix string) {
 		for service := range ids {
 			if f.sees(acl.Service, service) {
-				f.add(apitype.Finding{Kind: kind, Node: node, Service: service, Fix: fix, Command: "muster why " + operand(service),
+				f.add(apitype.Finding{Kind: kind, Node: node, Service: service, Fix: fix, Command: "muster why " + shell.Operand(service),
 					Summary: fmt.Sprintf("Instances of %s on the shared node %s %s: %s.", service, node, problem, shorten(nameList(ids[service])))})
 			}
 		}
@@ -83,7 +84,7 @@ func (f *findings) checkSharedReport(r Report) {
 		case p.Node == "":
 			foreign = append(foreign, own.ID)
 		default:
-			warn(kindNotShared.code, own.Service, "Remove that cause, or send PUT /v1/agent/service/deregister/ID?local to that server. Without ?local, a shared instance with that ID is removed.", "muster why "+operand(own.Service),
+			warn(kindNotShared.code, own.Service, "Remove that cause, or send PUT /v1/agent/service/deregister/ID?local to that server. Without ?local, a shared instance with that ID is removed.", "muster why "+shell.Operand(own.Service),
 				"Instance %q stays on %s instead of moving to the shared node %s: %s.", own.ID, r.Node, p.Node, own.Reason)
 		}
 	}

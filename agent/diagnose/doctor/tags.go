@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/overview"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // tagRecorder wraps a [consumer.Recorder], and also records the tags that lookups select. It
@@ -100,7 +101,7 @@ func (f *findings) checkWithdrawnTags(records []state.Record, s results) {
 			}
 			continue
 		}
-		f.add(apitype.Finding{Kind: kindTagMissing.code, Node: w.node, Service: w.service, Command: "muster why " + operand(w.service),
+		f.add(apitype.Finding{Kind: kindTagMissing.code, Node: w.node, Service: w.service, Command: "muster why " + shell.Operand(w.service),
 			Summary: fmt.Sprintf("The tag %q of service %s has no available instance while the one on %s is unavailable, but clients still look it up at %s.",
 				w.tag, w.service, w.node, nameList(nodes)),
 			Fix: "Return that instance to service, or give an available one the tag."})

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // advise sets the Action field, which tells the operator what to do, for each of the instance's
@@ -56,11 +57,11 @@ func advice(in *apitype.InstanceReasons, c *apitype.CheckReasons, local *apitype
 	case !facts.Status.Known():
 		return "write the status as passing, warning or critical, in lowercase, with PUT /v1/catalog/register"
 	case c.CheckID == health.SerfHealth:
-		return fmt.Sprintf("check that the host %s is running, and then its agent and its network; if it is permanently gone, run: muster force-leave %[1]s", in.Node)
+		return fmt.Sprintf("check that the host %s is running, and then its agent and its network; if it is permanently gone, run: muster force-leave %s", in.Node, shell.Operand(in.Node))
 	case c.CheckID == health.NodeMaintenance:
 		return fmt.Sprintf("the node is in maintenance mode; to end it, run on %s: muster maint -disable", in.Node)
 	case strings.HasPrefix(c.CheckID, health.ServiceMaintenancePrefix):
-		return fmt.Sprintf("the instance is in maintenance mode; to end it, run on %s: muster maint -disable -service=%s", facts.Node, in.ServiceID)
+		return fmt.Sprintf("the instance is in maintenance mode; to end it, run on %s: muster maint -disable -service=%s", facts.Node, shell.Quote(in.ServiceID))
 	case c.DefinitionOnly:
 		return "update the status with PUT /v1/catalog/register, or register the instance and its check with an agent instead"
 	case local != nil && local.LeftBehind:

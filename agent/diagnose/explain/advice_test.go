@@ -124,3 +124,15 @@ func TestAdviceDoubtsLocalhostOnlyBeforeASuccess(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceQuotesNamesForAShell(t *testing.T) {
+	in := &apitype.InstanceReasons{Node: "-n 1", ServiceID: "web <1>"}
+	for id, want := range map[string]string{
+		"serfHealth":                   "muster force-leave -- '-n 1'",
+		"_service_maintenance:web <1>": "muster maint -disable -service='web <1>'",
+	} {
+		if got := advice(in, &apitype.CheckReasons{CheckID: id, Status: "critical"}, nil); !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want the command %q", got, want)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // maxBridgeReasons is the maximum number of skipped entries that an explanation lists for one
@@ -34,7 +35,7 @@ func (e *Explainer) bridgeReasons(ctx context.Context, o mvcc.ReadOptions, servi
 		if b.Status.Frozen != "" {
 			possible = append(possible, fmt.Sprintf("Bridge %s is frozen, and adds no service: %s", b.Name, b.Status.Frozen))
 		} else if b.Status.SkippedCount > 0 {
-			possible = append(possible, fmt.Sprintf(`Bridge %s skips entries with other names; see "muster bridge read %[1]s"`, b.Name))
+			possible = append(possible, fmt.Sprintf(`Bridge %s skips entries with other names; see "muster bridge read %s"`, b.Name, shell.Operand(b.Name)))
 		}
 	}
 	if missing && len(certain) == 0 {

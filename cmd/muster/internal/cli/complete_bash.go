@@ -3,6 +3,8 @@ package cli
 import (
 	"strings"
 	"unicode"
+
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // bashLine is a bash command line that has been split into words for completion. The word list that
@@ -63,7 +65,7 @@ func (l bashLine) insert(word string) (string, bool) {
 	}
 	var out strings.Builder
 	for _, r := range word {
-		if !isPlain(r) {
+		if !shell.IsPlain(r) {
 			out.WriteByte('\\')
 		}
 		out.WriteRune(r)

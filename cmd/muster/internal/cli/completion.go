@@ -7,7 +7,8 @@ import (
 	"io"
 	"os"
 	"strings"
-	"unicode"
+
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // scripts holds the completion script of each shell. The scripts call this binary to get the
@@ -53,34 +54,21 @@ func (r *completionRunner) Run(streams Streams, args []string) error {
 	return err
 }
 
-// completionScript returns the script that makes shell complete the command called name. The script
+// completionScript returns the script that makes a shell complete the command called name. The script
 // gets its candidates from the binary at path, or from the binary in PATH if path is empty.
-func completionScript(shell, name, path string) (string, error) {
-	text, err := scripts.ReadFile("completion/" + shell + ".sh")
+func completionScript(shellName, name, path string) (string, error) {
+	text, err := scripts.ReadFile("completion/" + shellName + ".sh")
 	if err != nil {
-		return "", fmt.Errorf("unsupported shell %q; supported shells: %s", shell, strings.Join(shells(), ", "))
+		return "", fmt.Errorf("unsupported shell %q; supported shells: %s", shellName, strings.Join(shells(), ", "))
 	}
 	if path == "" {
 		path = name
 	}
-	return strings.NewReplacer("NAME", name, "PROGRAM", QuoteForShell(path)).Replace(string(text)), nil
-}
-
-// QuoteForShell quotes text as one word for all supported shells.
-func QuoteForShell(text string) string {
-	if !strings.ContainsFunc(text, func(r rune) bool { return !isPlain(r) }) {
-		return text
-	}
-	return "'" + strings.NewReplacer(`'`, `'\''`).Replace(text) + "'"
+	return strings.NewReplacer("NAME", name, "PROGRAM", shell.Quote(path)).Replace(string(text)), nil
 }
 
 // completeArg is the first argument with which the completion scripts call the binary.
 const completeArg = "-complete"
-
-// isPlain reports whether a character needs no quoting in any shell.
-func isPlain(r rune) bool {
-	return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_./=:,@%+", r)
-}
 
 // printCompletions prints one completion candidate per line. args[0] is the name of the shell. For
 // zsh and fish, the other arguments are the typed words, and the output includes descriptions. For

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/internal/sys/atomicfile"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 // TempPattern is the pattern for the suffix of a temporary file, which is renamed once it has been
@@ -29,8 +30,8 @@ type completionSetup struct {
 func completionSetups(home, name, program string) []completionSetup {
 	flags := ""
 	if program != "" {
-		flags = " -program=" + QuoteForShell(program)
-		program = QuoteForShell(program)
+		flags = " -program=" + shell.Quote(program)
+		program = shell.Quote(program)
 	} else {
 		program = name
 	}

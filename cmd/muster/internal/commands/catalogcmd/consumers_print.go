@@ -11,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 const (
@@ -60,7 +61,7 @@ func (p *consumerPrinter) print(result *client.Consumers) {
 		fmt.Fprintf(p.out, "Still available: %s.\n", p.names(names))
 	}
 	if p.summarized {
-		fmt.Fprintf(p.out, "To see each, run: muster consumers -all %s\n", cli.Printable(result.Service))
+		fmt.Fprintf(p.out, "To see each, run: muster consumers -all %s\n", cli.Printable(shell.Operand(result.Service)))
 	}
 }
 

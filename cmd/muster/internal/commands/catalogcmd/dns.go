@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 func dnsCommand() *cli.Command {
@@ -215,7 +216,7 @@ func (a *dnsResponse) printExcluded(out io.Writer) {
 		fmt.Fprintf(out, "  %s.\n", cli.Printable(row))
 	}
 	printMoreRows(out, len(rows))
-	fmt.Fprintf(out, "  For details, run: muster why %s\n", cli.Printable(a.Service))
+	fmt.Fprintf(out, "  For details, run: muster why %s\n", cli.Printable(shell.Operand(a.Service)))
 }
 
 // ttl describes the TTL and the setting that determines it.

@@ -4,11 +4,11 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 func undrainCommand() *cli.Command {
@@ -84,18 +84,9 @@ func (r *undrainRunner) Run(streams cli.Streams, args []string) error {
 
 // undrainLine returns the shell command that ends a drain once its target is healthy.
 func undrainLine(t client.DrainTarget) string {
-	line := "muster undrain -wait=1m -node=" + cli.QuoteForShell(t.Node)
+	line := "muster undrain -wait=1m -node=" + shell.Quote(t.Node)
 	if t.ServiceID == "" {
 		return line
 	}
-	return line + " -id=" + cli.QuoteForShell(t.ServiceID) + " " + quoteOperand(t.Service)
-}
-
-// quoteOperand quotes name for use as the last argument of a shell command. If name begins with a
-// dash, it prepends "--" so that the name is not parsed as a flag.
-func quoteOperand(name string) string {
-	if strings.HasPrefix(name, "-") {
-		return "-- " + cli.QuoteForShell(name)
-	}
-	return cli.QuoteForShell(name)
+	return line + " -id=" + shell.Quote(t.ServiceID) + " " + shell.Operand(t.Service)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/text/shell"
 )
 
 const (
@@ -230,7 +231,7 @@ func (r *whyReport) traffic(in *client.Instance) {
 	}
 	if in.Traffic != nil && in.Traffic.Drained && len(in.Drains) == 0 {
 		r.field("Action", `if it should get traffic, change the rule or remove it with "muster traffic unset". To list the rules, run: muster traffic show %s`,
-			cli.Printable(quoteOperand(in.Service)))
+			cli.Printable(shell.Operand(in.Service)))
 	}
 	if in.Traffic != nil && in.Share > 0 {
 		r.field("Share", "%.1f%% of this agent's calls.", 100*in.Share)
