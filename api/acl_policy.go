@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -60,12 +61,28 @@ func (c *call) decodePolicy() (*policy, error) {
 }
 
 func (c *call) setPolicy(p *policy, id string, create bool) (any, error) {
+	if c.enabled("strict") {
+		if err := refuseIgnoredRules(p.Rules); err != nil {
+			return nil, err
+		}
+	}
 	written, err := c.writeRow(&acl.SetPolicy{Create: create,
 		Policy: acl.Policy{ID: id, Name: p.Name, Description: p.Description, Rules: p.Rules, Datacenters: p.Datacenters}})
 	if err != nil {
 		return nil, err
 	}
 	return policyWithWarnings(c, written.Policy), nil
+}
+
+// refuseIgnoredRules returns an error if rules is invalid, or has a part that would have no effect.
+func refuseIgnoredRules(rules string) error {
+	if _, err := acl.Parse(rules); err != nil {
+		return err
+	}
+	if warnings := acl.Warnings(rules); len(warnings) > 0 {
+		return badRequest("The policy was not saved, because parts of it would have no effect. Correct or remove them:\n%s", strings.Join(warnings, "\n"))
+	}
+	return nil
 }
 
 func policyWithWarnings(c *call, p *acl.Policy) *policy {

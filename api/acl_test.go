@@ -307,6 +307,14 @@ func TestACLWarningHeader(t *testing.T) {
 	}
 }
 
+func TestStrictPolicyWriteRefusesIgnoredRules(t *testing.T) {
+	g := newGuarded(t)
+	if w := g.ask(root, "PUT /v1/acl/policy?strict", `{"Name": "p", "Rules": "oprator = \"deny\""}`); w.Code != 400 || !strings.Contains(w.Body.String(), `"oprator" (line 1:1) is ignored`) {
+		t.Errorf("got %d %s", w.Code, w.Body)
+	}
+	g.ok("PUT /v1/acl/policy?strict", `{"Name": "p", "Rules": "operator = \"deny\""}`) // the name is still free
+}
+
 func TestDeniedTokenWritesNameACLWrite(t *testing.T) {
 	g := newGuarded(t)
 	for request, body := range map[string]string{"PUT /v1/acl/token/" + someID + "/clone": "{}", "PUT /v1/acl/token": `{"Policies": [{"Name": "some"}]}`} {

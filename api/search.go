@@ -28,7 +28,7 @@ func (c *call) withSearch(keep func(*instance) bool) (func(*instance) bool, erro
 
 func (i *instance) searchText() string {
 	address := net.JoinHostPort(cmp.Or(i.ServiceAddress, i.Address), strconv.Itoa(i.ServicePort))
-	parts := append([]string{i.ServiceName, i.ServiceID, address}, i.ServiceTags...)
+	parts := append([]string{i.ServiceName, i.ServiceID, i.Node, address}, i.ServiceTags...)
 	for key, value := range i.ServiceMeta {
 		parts = append(parts, key+"="+value)
 	}
