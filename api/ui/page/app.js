@@ -1,37 +1,30 @@
 // The application shell: navigation, connection status and login notice.
 
-import { connection, remote, self, tell, token } from './parts/agent.js';
+import { connection, remote, self, token } from './parts/agent.js';
+import { Main, State, watchConnection } from './parts/connection.js';
 import { html, render, useEffect, useState } from './parts/html.js';
-import { loading, useHeard, useLive, usePolled } from './parts/live.js';
+import { moment, useHeard, useLive } from './parts/live.js';
 import { Datacenters } from './views/datacenters.js';
-import { Question, keys } from './parts/parts.js';
+import { Question, Results, keys } from './parts/parts.js';
 import { link, loginLink, useRoute } from './parts/route.js';
 import { Access } from './views/access.js';
 import { User } from './parts/authors.js';
 import { Bridges } from './views/bridges.js';
 import { CacheNotices } from './views/cache.js';
 import { Nodes } from './views/nodes.js';
-import { Past } from './views/past.js';
+import { NoHistory, Past } from './views/past.js';
 import { Queries } from './views/queries.js';
 import { Servers } from './views/servers.js';
 import { Services } from './views/services.js';
 import { Sessions } from './views/sessions.js';
 import { Stores } from './views/stores.js';
-import { span, useNow } from './parts/words.js';
 
 const views = {
   services: ['Services', Services], nodes: ['Nodes', Nodes], keys: ['Keys', Stores], sessions: ['Sessions', Sessions],
   queries: ['Queries', Queries], bridges: ['Bridges', Bridges], servers: ['Servers', Servers], access: ['ACLs', Access],
 };
 
-// State shows the connection status.
-function State({ starting, unavailable }) {
-  const { lost, leader } = useHeard(connection);
-  const waiting = useHeard(loading).count > 0 || starting;
-  const now = useNow(1000);
-  const text = lost ? 'Connection lost' : unavailable ? (remote ? `${remote} is unavailable` : 'No server responds') : !leader ? 'No leader: writes are unavailable' : '';
-  return html`<span class="state ${text ? 'lost' : waiting ? 'loading' : ''}" role="status">${text || (waiting ? 'Loading…' : 'Live')}${lost && html`<span aria-hidden="true"> ${span(now - lost)} ago</span>`}</span>`;
-}
+const withHistory = ['services', 'nodes', 'keys'];
 
 // LoginNotice warns that ACLs may be hiding data.
 function LoginNotice() {
@@ -52,10 +45,6 @@ function App() {
     document.addEventListener('keydown', keys);
     return () => document.removeEventListener('keydown', keys);
   }, []);
-  const { value: leader, error } = usePolled('/v1/status/leader', 10_000);
-  useEffect(() => {
-    if (leader !== undefined) tell({ leader: Boolean(leader) });
-  }, [leader]);
   const [title, View] = views[view] || views.services;
   useEffect(() => {
     document.title = `${name || title}${remote && ` – ${remote}`} – Muster`;
@@ -65,15 +54,18 @@ function App() {
       <${Datacenters} view=${view} />
       <nav aria-label="Views">${Object.entries(views).map(([id, [text]]) => html`<a key=${id} href=${link(id)} aria-current=${id === view ? 'page' : null}>${text}</a>`)}</nav>
       <${Past} />
-      <${State} starting=${leader === undefined && !error} unavailable=${remote ? error : error?.status >= 500} />
+      <${State} />
       <${User} />
     </header>
     ${view !== 'access' && html`<${LoginNotice} />`}
     ${!remote && html`<${CacheNotices} />`}
-    <main><${View} key=${view} name=${name} query=${query} home=${home} summary=${summary} own=${remote ? undefined : agent.Config?.NodeName} leader=${leader} /></main>
+    <${Results} />
+    <${Main}>${moment.at && !withHistory.includes(view) ? html`<${NoHistory} what=${`The ${title} view`} />`
+    : html`<${View} key=${view} name=${name} query=${query} home=${home} summary=${summary} own=${remote ? undefined : agent.Config?.NodeName} />`}<//>
     <${Question} />`;
 }
 
+watchConnection();
 const root = document.getElementById('app');
 root.replaceChildren();
 render(html`<${App} />`, root);

@@ -121,7 +121,6 @@ func drainNode(t *testing.T, b *browser) {
 	t.Cleanup(site.Close)
 	defer b.call("Page.navigate", map[string]any{"url": "about:blank"})
 
-	tooOld.Store(true)
 	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Node": "app-1", "Weight": 0}]}`)
 	b.call("Page.navigate", map[string]any{"url": site.URL + "/ui/#/services/web"})
 	b.pressDrain("Restore: web-1 on app-1")
@@ -129,6 +128,7 @@ func drainNode(t *testing.T, b *browser) {
 	b.until(`one('.traffic', 'none')`)
 	b.open("#/nodes/app-1")
 	b.until(`all('.instance .passing').length === 2 && !one('.problem')`)
+	tooOld.Store(true)
 	b.pressDrain("Drain: app-1")
 	b.until(`one('[role=alert]', 'too old')`)
 	b.expectNoOverflow()
@@ -155,7 +155,6 @@ func drainNode(t *testing.T, b *browser) {
 	b.expectNoOverflow()
 
 	b.click("button", "History")
-	b.until(`one('.past input').dispatchEvent(new Event('input'))`)
 	b.until(`!one('button', 'rain') && !one('.choice a') && !one('.why')`)
 	b.click("button", "Back to live")
 

@@ -1,6 +1,10 @@
 // Requests to the agent that served the page. The ACL token is stored only for this browser tab.
 
+import { decode, encode, exact } from './json.js';
+
 const tokenKey = 'muster-token';
+
+const writeTimeout = 30_000;
 
 export const token = {
   get: () => sessionStorage.getItem(tokenKey) || '',
@@ -15,10 +19,27 @@ export class Failure extends Error {
   }
 }
 
-// connection holds the state that responses reveal. leader is true if the cluster has a leader,
-// denies if the default ACL policy is deny, and known if the token is valid. lost is the time at
-// which the agent became unreachable, or null. heard holds the listeners of useHeard.
-export const connection = { lost: null, leader: true, denies: false, known: true, heard: new Set() };
+// connection holds the state that responses reveal:
+//   - lost is the time at which the agent became unreachable, or null.
+//   - leader is true if the cluster has a leader, and unavailable if no server responds. polled is
+//     true once the agent has been asked for the leader.
+//   - denies is true if the default ACL policy is deny, and known if the token is valid.
+//   - heard holds the listeners of useHeard.
+export const connection = { lost: null, leader: true, unavailable: false, polled: false, denies: false, known: true, heard: new Set() };
+
+// results holds the outcomes of writes that the shell shows above every view.
+export const results = { list: [], heard: new Set() };
+
+function setResults(list) {
+  results.list = list;
+  results.heard.forEach((listener) => listener());
+}
+
+// report shows the outcome of a write. level is 'done', 'warning' or 'error'. A warning or an error
+// stays until the user dismisses it, and any other outcome until the next one.
+export const report = (text, level) => setResults([...results.list.filter((r) => r.level !== 'done' && r.text !== text), { text, level }]);
+
+export const dismiss = (result) => setResults(results.list.filter((r) => r !== result));
 
 // isLoggedOut reports whether ACLs hide data because the user has no token.
 export const isLoggedOut = () => connection.denies && !token.get();
@@ -49,7 +70,7 @@ export async function send(method, path, { body, signal, headers: more } = {}) {
   const headers = { 'X-Requested-With': 'muster-ui', ...own, ...more }; // the header keeps the UI out of the list of a service's consumers
   if (body !== undefined && !(body instanceof Uint8Array)) {
     headers['Content-Type'] = 'application/json';
-    body = JSON.stringify(body);
+    body = encode(body);
   }
   let response;
   try {
@@ -59,7 +80,8 @@ export async function send(method, path, { body, signal, headers: more } = {}) {
     tellLost();
     throw new Failure(0, 'The agent is unreachable.');
   }
-  tell({ lost: null, denies: response.headers.get('X-Consul-Default-Acl-Policy') === 'deny' });
+  // A server error can come from a proxy, so it does not show that the agent is reachable.
+  if (response.status < 500) tell({ lost: null, denies: response.headers.get('X-Consul-Default-Acl-Policy') === 'deny' });
   if (response.ok || (response.status === 404 && response.headers.has('X-Consul-Index'))) return response;
   const text = await response.text();
   const unknown = text === 'ACL not found';
@@ -74,19 +96,28 @@ export async function read(path, options) {
   const leader = response.headers.get('X-Consul-Knownleader');
   if (leader) tell({ leader: leader === 'true' });
   return {
-    value: response.status === 404 || text === '' ? null : JSON.parse(text),
-    text,
-    index: Number(response.headers.get('X-Consul-Index')),
+    value: response.status === 404 || text === '' ? null : decode(text),
+    index: exact(response.headers.get('X-Consul-Index')),
     headers: response.headers,
     hidden: response.headers.has('X-Consul-Results-Filtered-By-Acls'),
   };
 }
 
-// change sends a write request and returns the decoded response.
+// change sends a write request and returns the decoded response. It reports the agent's warnings to
+// the user. The caller must show an error, normally with useWork.
 export async function change(method, path, body) {
-  const text = await (await send(method, path, { body })).text();
+  let text;
   try {
-    return JSON.parse(text);
+    const response = await send(method, path, { body, signal: AbortSignal.timeout(writeTimeout) });
+    const warning = response.headers.get('X-Muster-Warning');
+    if (warning) report(`Saved with a warning: ${warning}`, 'warning');
+    text = await response.text();
+  } catch (error) {
+    if (error.status) throw error;
+    throw new Failure(0, `The agent did not respond.${method === 'POST' ? '' : ' The change may or may not have been made.'}`); // only previews use POST
+  }
+  try {
+    return decode(text);
   } catch {
     return text;
   }

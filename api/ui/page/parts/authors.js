@@ -23,7 +23,7 @@ function once(path) {
   return responses.get(path);
 }
 
-const ownToken = async () => (token.get() ? once('/v1/acl/token/self') : {});
+const ownToken = async () => (token.get() ? once('/v1/acl/token/self?stale') : {});
 
 const titleOf = (t) => t.AccessorID && (t.Description || granted(t));
 
@@ -39,7 +39,7 @@ async function describe(accessor) {
 export function User() {
   const own = useRead('user', undefined, ownToken);
   const title = titleOf(own) || own.AccessorID;
-  return title && html`<a class="user" href=${link('access')} title=${`Logged in as ${title}`}><span class="unseen">Logged in as </span>${short(title, 40)}</a>`;
+  return title && html`<a class="user" href=${link('access', '', { at: '' })} title=${`Logged in as ${title}`}><span class="unseen">Logged in as </span>${short(title, 40)}</a>`;
 }
 
 // Author describes the origin of a change. Its tooltip has the port and the accessor ID.

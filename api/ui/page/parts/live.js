@@ -1,21 +1,39 @@
 // Hooks for live data. They hide whether it comes from a stream, a blocking query or polling.
 
-import { read, tellLost } from './agent.js';
-import { useEffect, useRef, useState } from './html.js';
+import { Failure, read } from './agent.js';
+import { useEffect, useLayoutEffect, useRef, useState } from './html.js';
+import { urlFilter } from './route.js';
 import { follow } from './stream.js';
 
 const wait = 15; // blocking query wait in seconds; the agent adds up to 1/16
-const timeout = 30_000; // the connection counts as lost after this long without data
+const silence = 30_000; // a request has failed after this long without data
 const retry = 2_000;
+const slowRetry = 10_000; // after a denial, and at most between the attempts of useRead
 const minInterval = 1_000; // minimum milliseconds between requests, however often the data changes
+const clockSkew = 60_000; // how far the clock of the user who shared a link may be ahead
+
+// purgeCheck is the interval at which a displayed old value is read again. A purge changes no index,
+// so nothing else would reveal it.
+export const purgeCheck = 3_000;
+
+// selectedTime returns the past point in time that the URL names, or null.
+function selectedTime() {
+  const at = Date.parse(urlFilter('at')[0]);
+  return at > 0 && at < Date.now() + clockSkew ? at : null;
+}
 
 // moment.at is the past point in time that the user has selected, or null for live data.
-export const moment = { at: null, heard: new Set() };
+export const moment = { at: selectedTime(), heard: new Set() };
 
-export function show(at) {
+window.addEventListener('hashchange', () => {
+  const at = selectedTime();
+  if (at === moment.at) return;
   moment.at = at;
   moment.heard.forEach((listener) => listener());
-}
+});
+
+// show selects a point in time, or live data for null.
+export const show = (at) => urlFilter('at')[1](at ? new Date(at).toISOString() : '');
 
 // asOf adds the selected point in time to a path, if the endpoint supports it.
 export const asOf = (path) => (moment.at && /^\/v1\/(health|catalog|kv|shares)\//.test(path) ? `${path}${path.includes('?') ? '&' : '?'}at=${new Date(moment.at).toISOString()}` : path);
@@ -29,10 +47,13 @@ function shown() {
   return new Promise((done) => document.addEventListener('visibilitychange', done, { once: true })).then(shown);
 }
 
+// isTransient reports whether the same request may succeed later.
+const isTransient = ({ status }) => !status || status >= 500 || status === 429;
+
 // keep calls ask repeatedly while the tab is visible, until ask returns true or the returned
-// function is called. It handles all timeouts and retries. ask receives an abort signal and a
-// function that resets the timeout.
-function keep(ask, fail, every = minInterval) {
+// function is called. It handles all timeouts and retries, and calls fail for each failed attempt.
+// ask receives an abort signal and a function that resets the timeout.
+export function keep(ask, fail, { every = minInterval, timeout = silence } = {}) {
   let abort = new AbortController();
   let over = false;
   const hide = () => document.hidden && abort.abort();
@@ -48,17 +69,15 @@ function keep(ask, fail, every = minInterval) {
       const { signal } = abort;
       const heard = () => {
         clearTimeout(timer);
-        timer = setTimeout(() => {
-          tellLost();
-          abort.abort();
-        }, timeout);
+        timer = setTimeout(() => abort.abort(new Failure(504, 'The agent did not respond in time.')), timeout);
       };
       heard();
       try {
         over = await ask(signal, heard) || over;
-      } catch (error) {
-        pause = Math.max(every, retry);
-        if (error.status && !signal.aborted) fail(error);
+      } catch (thrown) {
+        const error = signal.aborted ? signal.reason : thrown;
+        pause = error.status === 403 ? slowRetry : isTransient(error) ? retry : Math.max(every, retry);
+        if (!over && (!signal.aborted || error instanceof Failure)) fail(error);
       }
       clearTimeout(timer);
       await sleep(began + pause - performance.now());
@@ -80,79 +99,106 @@ function query(path, give, unindexed) {
     index = 0; // after an error, a server with different indexes may respond
     const answer = await read(`${path}${join}stale${known ? `&index=${known}&wait=${wait}s` : ''}`, { signal });
     if (unindexed || answer.index !== known) give(answer);
-    index = answer.index < known ? 0 : answer.index;
+    index = BigInt(answer.index) < BigInt(known) ? 0 : answer.index;
   };
 }
 
-// failed returns a hook's state after an error. The state keeps its previous data, unless the path
-// has changed or access was denied.
-const failed = (old, path, error) => (old.path === path && error.status !== 403 ? { ...old, error } : { path, error });
+// failed returns a hook's state after an error. After a transient error, the state keeps its data,
+// and is marked as stale. Any other error, such as a denial, means that the data must not be shown
+// any longer. A lost connection sets no error, because the shell reports it once for all hooks.
+const failed = (old, path, error) => (isTransient(error)
+  ? { ...(old.path === path && old), path, stale: true, ...(error.status && { error }) } : { path, error });
 
-// loading counts the hooks that wait for their first response.
+// loading counts the hooks that wait for their first response, and failing counts the hooks that
+// return old data because their last request has failed.
 export const loading = { count: 0, heard: new Set() };
+export const failing = { count: 0, heard: new Set() };
 
-function useLoading(waiting) {
-  useEffect(() => {
-    if (!waiting) return undefined;
+function useCounted(counter, counts) {
+  useLayoutEffect(() => {
+    if (!counts) return undefined;
     const add = (n) => {
-      loading.count += n;
-      loading.heard.forEach((listener) => listener());
+      counter.count += n;
+      counter.heard.forEach((listener) => listener());
     };
     add(1);
     return () => add(-1);
-  }, [waiting]);
+  }, [counts]);
+}
+
+// useAnswer returns a hook's state if that belongs to path, and otherwise an empty object. It counts
+// the hook as failing while its data is stale.
+function useAnswer(state, path) {
+  const answer = path && state.path === path ? state : {};
+  useCounted(failing, Boolean(answer.stale) && answer.value !== undefined);
+  return answer;
+}
+
+// useAsOf returns a path for the selected point in time. A hook that identifies its data by this
+// path never returns the data of another time.
+function useAsOf(path) {
+  useHeard(moment);
+  return path && asOf(path);
 }
 
 // useLive returns {value, index} for a path, and re-renders on each change. Data for a past point
-// in time is read only once. Set unindexed if parts of the response can change while its index
-// stays the same.
-export function useLive(path, { unindexed } = {}) {
+// in time is read only once, except for a key's value, which can be purged. Set unindexed if parts
+// of the response can change while its index stays the same.
+export function useLive(livePath, { unindexed } = {}) {
   const [state, set] = useState({});
-  const { at } = useHeard(moment);
+  const path = useAsOf(livePath);
   useEffect(() => {
     if (!path) return undefined;
     const give = (answer) => set({ path, ...answer, received: performance.now() });
-    const past = asOf(path);
-    const once = async (signal) => give(await read(`${past}&stale`, { signal })) || true;
-    return keep(past === path ? follow(path, give) || query(path, give, unindexed) : once, (error) => set((old) => failed(old, path, error)));
-  }, [path, at]);
-  useLoading(Boolean(path) && state.path !== path);
-  return state.path === path ? state : {};
+    const fail = (error) => set((old) => failed(old, path, error));
+    if (path === livePath) return keep(follow(path, give) || query(path, give, unindexed), fail);
+    const isValue = /^\/v1\/kv\/[^?]+$/.test(livePath);
+    return keep(async (signal) => give(await read(`${path}&stale`, { signal })) || !isValue, fail, { every: purgeCheck });
+  }, [path]);
+  const answer = useAnswer(state, path);
+  useCounted(loading, Boolean(path) && answer.value === undefined && !answer.error);
+  return answer;
 }
 
 // useRead reads a path, and reads it again whenever version changes. A new version does not cancel
-// a pending request, because versions can change faster than responses arrive.
-export function useRead(path, version, ask = (signal) => read(asOf(path), { signal })) {
+// a pending request, because versions can change faster than responses arrive. After a transient
+// error it tries again, unless manual is set because the user starts each request.
+export function useRead(livePath, version, ask, { manual } = {}) {
   const [state, set] = useState({});
-  const due = path && (state.path !== path || state.version !== version);
+  const path = useAsOf(livePath);
+  const due = path && (state.path !== path || state.version !== version || Boolean(state.again));
   useEffect(() => {
     if (!due) return undefined;
-    return keep(async (signal) => {
-      try {
-        const answer = await ask(signal);
-        set({ path, version, ...answer });
-      } catch (error) {
-        if (!error.status) throw error; // no response: retry
-        set((old) => ({ ...failed(old, path, error), version }));
-      }
+    const fail = (error) => set((old) => (manual ? { path, version, error } : { ...failed(old, path, error), version, again: false, attempts: (old.attempts || 0) + 1 }));
+    const stop = keep(async (signal) => {
+      set({ path, version, ...await (ask ? ask(signal) : read(path, { signal })) });
       return true;
-    }, () => {});
-  }, [path, due, state.version]);
-  return state.path === path ? state : {};
+    }, (error) => {
+      stop();
+      fail(error);
+    });
+    return stop;
+  }, [path, due, state]);
+  useEffect(() => {
+    if (due || !state.stale) return undefined;
+    const timer = setTimeout(() => set((old) => ({ ...old, again: true })), Math.min(slowRetry, retry * state.attempts));
+    return () => clearTimeout(timer);
+  }, [due, state]);
+  return useAnswer(state, path);
 }
 
 // usePolled polls an endpoint that does not support blocking queries.
 export function usePolled(path, every = 3000) {
   const [state, set] = useState({});
-  useEffect(() => keep(async (signal) => set({ value: (await read(path, { signal })).value }), (error) => set((old) => ({ ...old, error })), every), [path, every]);
-  useLoading(state.value === undefined && !state.error);
-  return state;
+  useEffect(() => keep(async (signal) => set({ path, value: (await read(path, { signal })).value }), (error) => set((old) => failed(old, path, error)), { every }), [path, every]);
+  useCounted(loading, state.value === undefined && !state.error);
+  return useAnswer(state, path);
 }
 
 // useHeard re-renders a component when a shared object, such as connection, changes.
 export function useHeard(what) {
   const [, draw] = useState(0);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const listener = () => draw((n) => n + 1);
     what.heard.add(listener);
     return () => what.heard.delete(listener);

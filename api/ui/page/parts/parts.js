@@ -1,7 +1,8 @@
 // Components shared by all views.
 
-import { connection, isLoggedOut } from './agent.js';
+import { connection, dismiss, isLoggedOut, report, results } from './agent.js';
 import { html, useEffect, useLayoutEffect, useRef, useState } from './html.js';
+import { useHeard } from './live.js';
 import { go, link, loginLink } from './route.js';
 import { serviceLabel } from './words.js';
 
@@ -167,9 +168,9 @@ export const Links = ({ view, names, total = names.length, after }) => html`${na
 const mostCards = 100;
 
 // Cards renders the first items of a list, and counts the rest.
-export const Cards = ({ title, cards }) => cards.length > 0 && html`${title && html`<h2>${title}</h2>`}
-  <ul class="cards" aria-label=${title}>${cards.slice(0, mostCards)}</ul>
-  ${cards.length > mostCards && html`<p class="quiet">and ${(cards.length - mostCards).toLocaleString('en')} more</p>`}`;
+export const Cards = ({ title, cards, most = mostCards }) => cards.length > 0 && html`${title && html`<h2>${title}</h2>`}
+  <ul class="cards" aria-label=${title}>${cards.slice(0, most)}</ul>
+  ${cards.length > most && html`<p class="quiet">and ${(cards.length - most).toLocaleString('en')} more</p>`}`;
 
 let show;
 
@@ -205,16 +206,24 @@ export function Question() {
   </dialog>`;
 }
 
-// useWork returns a function that runs an async action, whether one is running, and its error.
+// Results shows the outcomes of writes that were passed to report.
+export const Results = () => useHeard(results).list.map((r) => html`<div key=${r.text} class="notice outcome outcome-${r.level}" role=${r.level === 'done' ? 'status' : 'alert'}>
+  <span>${r.text}</span><button type="button" onClick=${() => dismiss(r)}>Dismiss</button></div>`);
+
+// useWork returns a function that runs an async action, whether one is running, and its error. If
+// the component is gone when the action fails, the shell shows the error instead.
 export function useWork() {
   const [state, set] = useState({});
+  const gone = useRef(false);
+  useLayoutEffect(() => () => { gone.current = true; }, []);
   const run = async (work) => {
     set({ busy: true });
     try {
       await work();
       set({});
     } catch (error) {
-      set({ error });
+      if (gone.current) report(`Your last action failed: ${error.message}`, 'error');
+      else set({ error });
     }
   };
   return [run, state.busy, state.error];

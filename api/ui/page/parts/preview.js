@@ -2,6 +2,7 @@
 
 import { change, name as escape, send } from './agent.js';
 import { html } from './html.js';
+import { decode } from './json.js';
 import { confirm } from './parts.js';
 import { count } from './words.js';
 
@@ -11,7 +12,7 @@ export const percentage = (share) => share.toLocaleString('en', { style: 'percen
 
 export const policyPath = (service) => `/v1/traffic/${escape(service)}`;
 
-export const preview = async (service, edit, signal) => (await send('POST', `/v1/traffic-preview/${escape(service)}`, { body: edit, signal })).json();
+export const preview = async (service, edit, signal) => decode(await (await send('POST', `/v1/traffic-preview/${escape(service)}`, { body: edit, signal })).text());
 
 const shareText = (s) => (s.Reason === 'drained' ? 'drained' : percentage(s.Share));
 

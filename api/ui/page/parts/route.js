@@ -1,7 +1,7 @@
 // Routes have the form #/VIEW/NAME?PARAMETERS. A name can contain any character, including
 // slashes.
 
-import { useEffect, useState } from './html.js';
+import { useLayoutEffect, useState } from './html.js';
 
 const views = ['services', 'nodes', 'keys', 'sessions', 'queries', 'bridges', 'servers', 'access'];
 
@@ -39,13 +39,13 @@ const listFilters = ['filter', 'health'];
 
 // link returns the URL fragment for a route. If the route stays in the current view and store, the
 // fragment keeps the list's current filters, unless query overrides them. An empty filter is
-// omitted.
+// omitted. In the same way, every fragment keeps the selected point in time.
 export function link(view, name = '', query = {}) {
   const from = current();
   const to = new URLSearchParams(query);
   const sameList = view === from.view && to.get('store') === from.query.get('store');
-  for (const key of listFilters) {
-    const value = to.get(key) ?? (sameList && from.query.get(key));
+  for (const key of [...listFilters, 'at']) {
+    const value = to.get(key) ?? ((sameList || key === 'at') && from.query.get(key));
     if (value) to.set(key, value);
     else to.delete(key);
   }
@@ -73,7 +73,7 @@ export function urlFilter(key = 'filter', initial = '') {
 }
 
 // loginLink returns the address of the login form, which then returns to the current page.
-export const loginLink = () => link('access', '', { next: window.location.hash || '#/' });
+export const loginLink = () => link('access', '', { next: window.location.hash || '#/', at: '' });
 
 export const go = (address) => {
   window.location.hash = address;
@@ -81,7 +81,7 @@ export const go = (address) => {
 
 export function useRoute() {
   const [route, set] = useState(current);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const listener = () => set(current());
     window.addEventListener('hashchange', listener);
     return () => window.removeEventListener('hashchange', listener);

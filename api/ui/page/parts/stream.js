@@ -1,6 +1,7 @@
 // The change stream client. A tab has at most one stream, for the selected service or key.
 
-import { instanceKey, send } from './agent.js';
+import { Failure, instanceKey, send } from './agent.js';
+import { decode } from './json.js';
 
 // events parses a response as server-sent events (HTML Standard, section 9.2).
 async function* events(response, heard) {
@@ -25,7 +26,7 @@ async function* events(response, heard) {
 const paths = { health: '/v1/health/service/', key: '/v1/kv/' };
 
 // follow returns a function to pass to keep in live.js. That function streams the changes of a
-// path, calls give with {value, index, text} for each, and resumes after a disconnect. follow
+// path, calls give with {value, index} for each, and resumes after a disconnect. follow
 // returns null if the path cannot be streamed.
 export function follow(path, give) {
   const kind = !path.includes('?') && Object.keys(paths).find((k) => path.startsWith(paths[k]));
@@ -35,14 +36,16 @@ export function follow(path, give) {
   let told;
   return async (signal, heard) => {
     const response = await send('GET', `/v1/watch?stale&${kind}=${path.slice(paths[kind].length)}`, { signal, headers: last && { 'Last-Event-ID': last } });
+    // The agent refuses to resume a stream with status 200 and no index, for the sake of EventSource.
+    if (!response.headers.has('X-Consul-Index')) throw new Failure(503, 'Updates are temporarily unavailable.');
     if (told) give(told); // clears a previous error
     for await (const { id, event, data: text } of events(response, heard)) {
-      const { Index: index, Value, Set: set, Deleted: gone } = JSON.parse(text);
+      const { Index: index, Value, Set: set, Deleted: gone } = decode(text);
       if (event === 'state') rows = new Map();
       gone?.forEach((name) => rows.delete(name));
       (Value || set)?.forEach((row) => rows.set(row.Key ?? instanceKey(row.Node.Node, row.Service.ID), row));
       last = id;
-      if (event !== 'reset') give(told = { value: [...rows.values()], index, text });
+      if (event !== 'reset') give(told = { value: [...rows.values()], index });
     }
   };
 }

@@ -1,13 +1,15 @@
 // The ACLs view: login, permission checks, and the lists of tokens, policies, roles and auth methods.
 
 import { read, remote, send, token } from '../parts/agent.js';
+import { switchToken } from '../parts/drafts.js';
 import { Form, Grant, granted, kinds } from './grants.js';
 import { html, useState } from '../parts/html.js';
-import { useRead } from '../parts/live.js';
+import { useLive, useRead } from '../parts/live.js';
 import { Method } from './methods.js';
 import { Choice, Problem, Rows, Search, Split, Status, matches, useWork } from '../parts/parts.js';
 import { useDenied } from '../parts/rights.js';
 import { go, link, urlFilter } from '../parts/route.js';
+import { When } from '../parts/words.js';
 
 const resources = ['key', 'etcd_key', 'znode', 'service', 'node', 'session', 'query', 'event', 'agent', 'operator', 'keyring', 'acl'];
 const nameless = ['operator', 'keyring', 'acl'];
@@ -21,17 +23,16 @@ function rowOf(kind, x) {
   const notes = [x.Name, x.Type, x.Description, granted(x)].filter(Boolean);
   const title = notes.shift() || id;
   if (!x.Name && !x.Description && title !== id) notes.push(id);
-  return { key: `${kind}/${id}`, id, title, note: notes.join(' · ') };
+  return { key: `${kind}/${id}`, id, title, version: `${x.ModifyIndex} ${granted(x)}`, note: notes.join(' · ') };
 }
 
 export function Access({ name, query }) {
   const [kind, label] = lists.find(([id]) => name.split('/')[0] === id) || lists[0];
   const plural = label.toLowerCase();
   const [search, find] = urlFilter();
-  const address = `${name} ${query.has('new')} ${query.has('edit')}`; // every edit changes the URL, and so reloads the list
-  const me = useRead('/v1/acl/token/self');
+  const me = useRead('/v1/acl/token/self?stale');
   const off = me.error?.status === 401;
-  const all = useRead(!off && (me.value || me.error) && `/v1/acl/${kind}`, address);
+  const all = useLive(!off && (me.value || me.error) && `/v1/acl/${kind}`);
   const denied = useDenied('acl');
   if (off) return html`<div class="page"><header class="head"><h1>ACLs are disabled</h1><p>Any client that can reach this agent has full access. Set acl.enabled to enable ACLs.</p></header></div>`;
   const rows = (all.value || []).map((x) => rowOf(kind, x)).sort((a, b) => a.title.localeCompare(b.title));
@@ -42,10 +43,11 @@ export function Access({ name, query }) {
     ${!denied && kinds[kind] && html`<div class="bar"><span></span><a class="button" href=${link('access', kind, { new: '' })}>New ${kinds[kind]}</a></div>`}
     <${Rows} rows=${shown} current=${name} label=${label} href=${(r) => link('access', r.key)} draw=${(r) => html`<span class="name" title=${r.title}>${r.title}</span><span class="tags" title=${r.note}>${r.note}</span>`} />
     ${all.value && !shown.length && html`<p class="empty">${rows.length ? `No matching ${plural}.` : `No ${plural} yet.`}</p>`}
-    <${Problem} error=${all.error} />`;
+    ${all.error?.status === 403 && !token.get() ? html`<p class="empty">Log in with a token that has acl:read to see the ${plural}.</p>` : html`<${Problem} error=${all.error} />`}`;
+  const version = rows.find((r) => r.key === name)?.version;
   const one = name.includes('/');
-  const detail = one && kind === 'auth-methods' ? html`<${Method} key=${name} name=${name.slice(kind.length + 1)} />`
-    : one ? html`<${Grant} key=${name} path=${name} editing=${query.has('edit')} />`
+  const detail = one && kind === 'auth-methods' ? html`<${Method} key=${name} name=${name.slice(kind.length + 1)} version=${version} />`
+    : one ? html`<${Grant} key=${`${name} ${query.has('edit')}`} path=${name} version=${version} editing=${query.has('edit')} />`
     : query.has('new') && kinds[name] ? html`<header class="head"><a class="back" href=${link('access', name)}>All ${name}</a><h1>New ${kinds[name]}</h1></header><${Form} key=${name} kind=${name} />`
       : html`<${Me} me=${me} next=${query.get('next')} />${!remote && html`<${Explain} />`}`;
   return html`<${Split} open=${!name || one || query.has('new')} list=${list}>${detail}<//>`;
@@ -54,24 +56,19 @@ export function Access({ name, query }) {
 // Me shows the current identity and the login form. next is the URL fragment to open after logging in.
 function Me({ me, next }) {
   const [run, busy, error] = useWork();
-  const use = (secret) => {
-    token.set(secret);
-    if (secret && next?.startsWith('#/')) window.history.replaceState(null, '', next);
-    window.location.reload(); // discard data loaded with the previous token
-  };
   const logIn = (event) => {
     event.preventDefault();
     const secret = event.target.querySelector('input').value; // a password manager may submit before the next render
     run(async () => {
       const sent = secret.replace(/[^!-~]/g, ''); // pasted text can contain invisible characters
-      await send('GET', '/v1/acl/token/self', { headers: { 'X-Consul-Token': sent } });
-      use(sent);
+      await send('GET', '/v1/acl/token/self?stale', { headers: { 'X-Consul-Token': sent } });
+      await switchToken(sent, next);
     });
   };
   const own = me.value;
   if (!own && !me.error) return null;
-  return html`<header class="head"><a class="back" href=${link('access', 'tokens')}>Tokens, policies, roles and auth methods</a><h1>${own ? `Logged in as ${own.Description || own.AccessorID}` : token.get() ? 'Your token is not valid' : 'You are not logged in'}</h1></header>
-    ${token.get() && html`<${Problem} error=${me.error} /><div class="buttons"><button type="button" onClick=${() => use('')}>Log out</button></div>`}
+  return html`<header class="head"><a class="back" href=${link('access', 'tokens')}>Tokens, policies, roles and auth methods</a><h1>${own ? `Logged in as ${own.Description || own.AccessorID}` : !token.get() ? 'You are not logged in' : me.error.status === 403 ? 'Your token is not valid' : 'Your token cannot be checked now'}</h1></header>
+    ${token.get() && html`<${Problem} error=${me.error} /><div class="buttons"><button type="button" onClick=${() => switchToken('')}>Log out</button></div>`}
     <form class="inline" onSubmit=${logIn}>
       <label>Token <input type="password" required autocomplete="off" /></label>
       <button class="primary" disabled=${busy}>Log in</button>
@@ -80,10 +77,11 @@ function Me({ me, next }) {
     <p class="quiet">The token is stored only for this tab and is discarded when you close it.</p>`;
 }
 
-// Explain shows which rule allows or denies an operation.
+// Explain shows which rule allows or denies an operation. It shows a result only beside the request
+// that the result belongs to.
 function Explain() {
   const [ask, set] = useState({ resource: 'key', name: '', access: 'read', accessor: '' });
-  const [answer, tell] = useState(null);
+  const [result, tell] = useState(null);
   const [run, busy, error] = useWork();
   const field = (key) => ({ value: ask[key], onInput: (e) => set((old) => ({ ...old, [key]: e.target.value })) });
   const explain = (event) => {
@@ -91,8 +89,10 @@ function Explain() {
     const query = new URLSearchParams({ resource: ask.resource, access: ask.access });
     if (!nameless.includes(ask.resource)) query.set('name', ask.name);
     if (ask.accessor) query.set('accessor', ask.accessor);
-    run(async () => tell((await read(`/v1/acl/explain?${query}`)).value));
+    tell(null);
+    run(async () => tell({ ask, time: new Date().toISOString(), value: (await read(`/v1/acl/explain?${query}`)).value }));
   };
+  const answer = result?.ask === ask && result.value;
   const by = answer?.By;
   return html`<h2>Check permissions</h2>
     <form class="inline" onSubmit=${explain}>
@@ -105,5 +105,6 @@ function Explain() {
     <${Problem} error=${error} />
     ${answer && html`<p role="status"><${Status} is=${answer.Allowed ? 'passing' : 'critical'} quiet /> <b>${answer.Allowed ? 'Allowed' : 'Denied'}</b>${' '}
       ${by ? `by a rule in ${by.Policy}${by.Role && `, granted through role ${by.Role}`}:` : `by the default policy (${answer.Default}), because no rule matches.`}</p>
-      ${by && html`<pre class="value">${by.Rule}</pre>`}`}`;
+      ${by && html`<pre class="value">${by.Rule}</pre>`}
+      <p class="quiet">Checked <${When} time=${result.time} />.</p>`}`;
 }

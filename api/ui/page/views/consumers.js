@@ -41,7 +41,7 @@ function List({ of: { Consumers: all, Unknown, Omitted = 0, OmittedUnknown = 0, 
 export function Consumers({ service }) {
   const { at } = useHeard(moment);
   const [round, set] = useState(0);
-  const { value, error, version } = useRead(!at && round > 0 && `/v1/consumers/${escape(service)}`, round);
+  const { value, error, version } = useRead(!at && round > 0 && `/v1/consumers/${escape(service)}`, round, undefined, { manual: true });
   if (at) return null;
   const busy = round > 0 && version !== round;
   return html`<section class="consumers" aria-label="Consumers">

@@ -1,6 +1,7 @@
 // The findings of "muster doctor".
 
 import { read } from '../parts/agent.js';
+import { useDoubt } from '../parts/connection.js';
 import { html, useEffect, useState } from '../parts/html.js';
 import { moment, useHeard, useRead } from '../parts/live.js';
 import { Cards, Links, Problem, Status } from '../parts/parts.js';
@@ -46,8 +47,9 @@ export const Finding = ({ of: f }) => html`<li class="finding">
 
 // Findings lists the given findings, and the checks that could not run.
 export function Findings({ doctor: { value, error, offered, busy, refresh }, findings }) {
+  const doubt = useDoubt();
   if (!offered) return null;
-  const result = busy ? 'Examining the datacenter…' : value && !error && !findings.length && (value.Findings.length ? 'No other findings.' : 'No findings.');
+  const result = busy ? 'Examining the datacenter…' : value && !error && !doubt && !findings.length && (value.Findings.length ? 'No other findings.' : 'No findings.');
   return html`<section class="doctor" aria-label="Doctor">
     <header><h2>Doctor</h2><span class="quiet">${result}</span><button type="button" aria-disabled=${busy} onClick=${refresh}>Check again</button></header>
     <${Problem} error=${error} />

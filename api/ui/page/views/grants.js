@@ -1,8 +1,9 @@
 // The detail view and the edit form for a token, policy or role.
 
 import { change, name as escape, read } from '../parts/agent.js';
-import { useDraft } from '../parts/drafts.js';
-import { html } from '../parts/html.js';
+import { Conflict, merge } from '../parts/conflict.js';
+import { useDraft, useDrafts } from '../parts/drafts.js';
+import { html, useState } from '../parts/html.js';
 import { Identities, withIdentities } from '../parts/identities.js';
 import { useRead } from '../parts/live.js';
 import { Facts, Head, Problem, confirm, useWork } from '../parts/parts.js';
@@ -29,16 +30,27 @@ export const granted = (g) => [
 
 const templated = (t) => `${t.TemplateName} ${t.TemplateVariables?.Name || ''}`.trim();
 
-// Grant renders the detail view of a token, policy or role.
-export function Grant({ path, editing }) {
-  const [kind, ...id] = path.split('/');
-  const address = `/v1/acl/${kinds[kind]}/${escape(id.join('/'))}`;
-  const { value: g, error } = useRead(address, editing);
+const serviceIdentity = (s) => `${s.ServiceName}${s.Datacenters ? ` (${s.Datacenters.join(', ')})` : ''}`;
+const nodeIdentity = (n) => `${n.NodeName} (${n.Datacenter})`;
+
+const draftID = (kind, id) => `access/${kind}/${id}`;
+
+// Grant renders the detail view of a token, policy or role, or its form. version changes with the
+// object. The caller must mount a new Grant for an edit, so that the form starts from a new read.
+export function Grant({ path, version, editing }) {
+  const [kind, ...rest] = path.split('/');
+  const id = rest.join('/');
+  const address = `/v1/acl/${kinds[kind]}/${escape(id)}`;
+  const { value: g, headers, error } = useRead(editing ? address : `${address}?stale`, version);
+  const hasDraft = useDrafts()(draftID(kind, id));
   const denied = useDenied('acl');
   const [run, busy, failure] = useWork();
-  if (!g) return html`<${Head} view=${`access/${kind}`} kind=${kinds[kind]} name=${id.join('/')} /><${Problem} error=${error} />`;
-  const name = g.Name || g.Description || g.AccessorID;
-  if (editing) return html`<${Head} view=${`access/${kind}`} kind=${kinds[kind]} name=${name} /><${Form} key=${path} kind=${kind} of=${g} />`;
+  const name = g?.Name || g?.Description || id;
+  if (!g || editing) {
+    return html`<${Head} view=${`access/${kind}`} kind=${kinds[kind]} name=${name} /><${Problem} error=${failure} /><${Problem} error=${error} />
+      ${editing && (g || hasDraft) && html`<${Form} kind=${kind} id=${id} of=${g} />`}`;
+  }
+  const warning = headers.get('X-Muster-Warning');
   const remove = async () => {
     if (await confirm({ title: `Delete ${name}?`, text: [losses[kind]], button: 'Delete' })) {
       run(async () => {
@@ -50,13 +62,16 @@ export function Grant({ path, editing }) {
   return html`<${Head} view=${`access/${kind}`} kind=${kinds[kind]} name=${name}>${g.Name && html`<p class="quiet">${g.Description}</p>`}
       ${denied ? html`<p class="quiet">${denied}</p>` : html`<div class="buttons">
         <a class="button" href=${link('access', path, { edit: '' })}>Edit</a><button type="button" disabled=${busy} onClick=${remove}>Delete</button></div>`}<//>
-    <${Problem} error=${failure} />
+    <${Problem} error=${failure} /><${Problem} error=${error} />
+    ${warning && html`<p class="warning">Warning: ${warning}</p>`}
     ${g.Rules !== undefined && html`<pre class="value" tabindex="0" aria-label="Rules">${g.Rules || 'No rules.'}</pre>`}
     <${Facts} of=${[[g.AccessorID ? 'Accessor ID' : 'ID', html`<code>${g.AccessorID || g.ID}</code>`],
     ['Secret ID', g.SecretID && html`<details><summary>Show</summary><code>${g.SecretID}</code></details>`],
+    ['Datacenters', kind === 'policies' && (g.Datacenters?.join(', ') || 'all')],
+    ['Scope', kind === 'tokens' && (g.Local ? 'local: valid only in this datacenter' : 'global: valid in all datacenters')],
     ['Policies', links(g.Policies, 'policies')], ['Roles', links(g.Roles, 'roles')],
-    ['Service identities', g.ServiceIdentities?.map((s) => `${s.ServiceName}${s.Datacenters ? ` (${s.Datacenters.join(', ')})` : ''}`).join(', ')],
-    ['Node identities', g.NodeIdentities?.map((n) => `${n.NodeName} (${n.Datacenter})`).join(', ')],
+    ['Service identities', g.ServiceIdentities?.map(serviceIdentity).join(', ')],
+    ['Node identities', g.NodeIdentities?.map(nodeIdentity).join(', ')],
     ['Templated policies', g.TemplatedPolicies?.map(templated).join(', ')],
     ['Auth method', g.AuthMethod && html`<a href=${link('access', `auth-methods/${g.AuthMethod}`)}>${g.AuthMethod}</a>`],
     ['Created', g.CreateTime && stamp(g.CreateTime)], ['Expires', g.ExpirationTime && stamp(g.ExpirationTime)]]} />`;
@@ -66,36 +81,57 @@ const rules = 'service "web" { policy = "read" }\nkey_prefix "web/" { policy = "
 
 // Picked renders a checkbox for each policy or role.
 function Picked({ kind, field, fields, write }) {
-  const all = useRead(`/v1/acl/${kind}`).value || [];
+  const all = useRead(`/v1/acl/${kind}?stale`).value || [];
   const has = (x) => fields[field].some((y) => y.ID === x.ID);
   const pick = (x) => write({ [field]: has(x) ? fields[field].filter((y) => y.ID !== x.ID) : [...fields[field], { ID: x.ID, Name: x.Name }] });
   return all.length > 0 && html`<fieldset><legend>${field}</legend>${all.map((x) => html`<label key=${x.ID}>
     <input type="checkbox" checked=${has(x)} onChange=${() => pick(x)} /> <span>${x.Name} <span class="quiet">${x.Description}</span></span></label>`)}</fieldset>`;
 }
 
+// inHours converts the days in a duration, such as 7d, because the API accepts no unit above hours.
+const inHours = (duration) => duration.replace(/\s/g, '').replace(/([\d.]+)d/g, (_, days) => `${days * 24}h`);
+
 // bodies build the request body for each type from the form's fields.
 const bodies = {
-  tokens: ({ Name, Rules, ExpirationTTL, ...rest }) => withIdentities({ ...rest, ...(ExpirationTTL && { ExpirationTTL }) }),
+  tokens: ({ Name, Rules, ExpirationTTL, ...rest }) => withIdentities({ ...rest, ...(ExpirationTTL && { ExpirationTTL: inHours(ExpirationTTL) }) }),
   policies: ({ Policies, Roles, ExpirationTTL, ...rest }) => rest,
   roles: ({ Rules, Roles, ExpirationTTL, ...rest }) => withIdentities(rest),
 };
 
-// Form creates or updates a token, policy or role, and warns of concurrent changes.
-export function Form({ kind, of }) {
-  const id = of?.AccessorID || of?.ID || '';
-  const [fields, write, forget, giveUp] = useDraft(`access/${kind}/${id}`, { Name: '', Description: '', Rules: '', Policies: [], Roles: [], ExpirationTTL: '', ...of });
+// fieldsOf returns the form's fields for an object. A draft must not hold a token's secret ID.
+const fieldsOf = ({ SecretID, ...g } = {}) => ({ Name: '', Description: '', Rules: '', Policies: [], Roles: [], ExpirationTTL: '', ...g });
+
+// describe returns the content of a token, policy or role as lines, for a comparison.
+function describe(g) {
+  const lines = (label, items, text) => (items || []).map((item) => `${label}: ${text(item)}`);
+  return [g.Name && `Name: ${g.Name}`, g.Description && `Description: ${g.Description}`, ...lines('Datacenter', g.Datacenters, String),
+    ...lines('Policy', g.Policies, (p) => p.Name), ...lines('Role', g.Roles, (r) => r.Name), ...lines('Service identity', g.ServiceIdentities, serviceIdentity),
+    ...lines('Node identity', g.NodeIdentities, nodeIdentity), ...lines('Templated policy', g.TemplatedPolicies, templated), g.Rules].filter(Boolean).join('\n');
+}
+
+// Form creates a token, policy or role, or updates the one with the given ID. An update applies only
+// the user's changes to the current object. If someone else has changed the object, the form first
+// shows that change.
+export function Form({ kind, id = '', of }) {
+  const [{ base, ...fields }, write, forget, giveUp] = useDraft(draftID(kind, id), { ...fieldsOf(of), base: fieldsOf(of) });
+  const [conflict, showConflict] = useState(null);
   const [run, busy, error] = useWork();
   const field = (key) => ({ value: fields[key], onInput: (e) => write({ [key]: e.target.value }) });
-  const address = `/v1/acl/${kinds[kind]}${id && `/${id}`}`;
+  const address = `/v1/acl/${kinds[kind]}${id && `/${escape(id)}`}`;
   const save = (event) => {
     event.preventDefault();
+    showConflict(null);
     run(async () => {
-      const { Hash } = id ? (await read(address)).value : fields;
-      if (Hash !== fields.Hash) {
-        write({ Hash });
-        throw new Error(`Not saved: this ${kinds[kind]} was modified while you were editing it. Save again to overwrite that change.`);
+      const current = id ? fieldsOf((await read(address)).value) : base;
+      const merged = merge(base, fields, current);
+      if (describe(current) !== describe(base)) {
+        const overwritten = ['Name', 'Description', 'Rules'].filter((key) => current[key] !== base[key] && current[key] !== merged[key]);
+        write({ ...merged, base: current });
+        showConflict({ before: describe(base), after: describe(current), overwritten });
+        return;
       }
-      const saved = await change('PUT', address, bodies[kind](fields));
+      // With strict, the agent refuses rules that it would ignore, such as a misspelled deny rule.
+      const saved = await change('PUT', `${address}${merged.Rules === current.Rules ? '' : '?strict'}`, bodies[kind](merged));
       forget();
       go(link('access', `${kind}/${saved.AccessorID || saved.ID}`));
     });
@@ -104,11 +140,13 @@ export function Form({ kind, of }) {
   return html`<form class="editor" onSubmit=${save}>
     ${kind !== 'tokens' && html`<label>Name <input required spellcheck=${false} ...${field('Name')} /></label>`}
     <label>Description <input ...${field('Description')} /></label>
-    ${kind === 'tokens' && !id && html`<label>Expires after <input placeholder="A duration such as 24h; empty for no expiration" ...${field('ExpirationTTL')} /></label>`}
+    ${kind === 'tokens' && !id && html`<label>Expires after <input placeholder="A duration such as 24h or 7d; empty for no expiration" ...${field('ExpirationTTL')} /></label>`}
     ${kind === 'policies' ? html`<label>Rules <textarea spellcheck=${false} readonly=${busy} placeholder=${rules} ...${field('Rules')}></textarea></label>`
     : html`<${Picked} kind="policies" field="Policies" fields=${fields} write=${write} />`}
     ${kind === 'tokens' && html`<${Picked} kind="roles" field="Roles" fields=${fields} write=${write} />`}
     ${kind !== 'policies' && html`<${Identities} fields=${fields} write=${write} />`}
+    ${conflict && html`<${Conflict} before=${conflict.before} after=${conflict.after}>Not saved: this ${kinds[kind]} was modified while you were editing it, as shown below.${' '}
+      ${conflict.overwritten.length > 0 ? `Saving again replaces the new ${conflict.overwritten.join(' and ').toLowerCase()} with your version, and keeps any other change.` : 'The form now includes that change. Review it, and save again.'}<//>`}
     <${Problem} error=${error} />
     <div class="buttons"><button class="primary" disabled=${busy}>${id ? 'Save' : 'Create'}</button><button type="button" onClick=${leave}>Cancel</button></div>
   </form>`;

@@ -1,19 +1,23 @@
 // The KV tree and editor. All writes use check-and-set.
 
-import { change, name as escape, read } from '../parts/agent.js';
+import { change, read } from '../parts/agent.js';
+import { ChangedLines, Conflict } from '../parts/conflict.js';
 import { useDraft, useDrafts } from '../parts/drafts.js';
+import { FolderKeys, deleteFolder } from './folders.js';
 import { html, useEffect, useMemo, useRef, useState } from '../parts/html.js';
+import { keyPath, replaceValue } from '../parts/kv.js';
 import { asOf, moment, useLive, useRead } from '../parts/live.js';
-import { ChangedLines, History } from './past.js';
+import { History } from './past.js';
 import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, none, useWork } from '../parts/parts.js';
 import { useDenied } from '../parts/rights.js';
 import { go, link, urlFilter } from '../parts/route.js';
 import { Source, SourceEditor } from '../parts/source.js';
 import { asText, dump, fromBase64, jsonWarning, lineEnd, yamlWarning } from '../parts/value.js';
-import { bytes as size, count } from '../parts/words.js';
+import { bytes as size, count, useNow } from '../parts/words.js';
 
 const shownText = 64 << 10;
 const shownBytes = 512;
+const ttlPause = 5000; // milliseconds between reads of a key's remaining TTL
 
 // parentsOf returns the parent prefixes of a key.
 const parentsOf = (key) => [...key.replace(/\/$/, '').matchAll(/\//g)].map((m) => key.slice(0, m.index + 1));
@@ -24,8 +28,8 @@ const parentsOf = (key) => [...key.replace(/\/$/, '').matchAll(/\//g)].map((m) =
 function useTree(opened) {
   const root = useLive('/v1/kv/?keys&separator=/');
   const version = useMemo(() => ({}), [opened, root.value]);
-  const { value: folders = {} } = useRead('folders', version, async (signal) => ({
-    value: Object.fromEntries(await Promise.all([...opened].map(async (prefix) => [prefix, (await read(asOf(`/v1/kv/${escape(prefix)}?keys&separator=/&stale`), { signal })).value || []]))),
+  const { value: folders = {} } = useRead(`folders at ${moment.at}`, version, async (signal) => ({
+    value: Object.fromEntries(await Promise.all([...opened].map(async (prefix) => [prefix, (await read(asOf(`${keyPath(prefix)}?keys&separator=/&stale`), { signal })).value || []]))),
   }));
   const rows = [];
   const add = (names, level, prefix) => names.filter((n) => n !== prefix).forEach((key) => {
@@ -60,53 +64,69 @@ export function Keys({ name, query, selector }) {
     else if (event.key === 'ArrowLeft') move(tree.findIndex((r) => r.key === parentsOf(row.key).at(-1)));
   };
   const rows = found || tree;
+  const create = (what) => html`<a class="button" href=${link('keys', name.endsWith('/') ? name : parentsOf(name).at(-1) || '', { new: what })}>New ${what}</a>`;
   const list = html`${selector}
     <${Search} value=${search} onInput=${find} label="Search all keys" />
-    <div class="bar"><span class="quiet">${found ? count(found.length, 'key') : ''}</span><a class="button" href=${link('keys', name.endsWith('/') ? name : parentsOf(name).at(-1) || '', { new: '' })}>New key</a></div>
+    <div class="bar"><span class="quiet">${found ? count(found.length, 'key') : ''}</span>${!moment.at && html`<span class="buttons">${create('folder')}${create('key')}</span>`}</div>
     <${Rows} tree rows=${rows} current=${name} label="Keys" href=${(r) => link('keys', r.key)} onKey=${onKey}
       attributes=${(r) => ({ 'aria-level': r.level, 'aria-expanded': r.folder ? String(r.open) : null, ...(r.folder && { onClick: () => toggle(r) }) })}
       draw=${(r) => html`<span class=${`name ${r.folder ? 'folder' : ''} ${r.open ? 'unfolded' : ''}`} style=${{ paddingLeft: `${(r.level - 1) * 16}px` }}>${r.text || '(empty)'}</span>${isDraft(`keys/${r.key}`) && html`<b class="tally">unsaved</b>`}`} />
     ${root.value && !rows.length && html`<p class="empty">${found ? 'No matching keys.' : none('keys', root)}</p>`}
     <${Problem} error=${root.error} />`;
-  const isNew = query.has('new');
+  const isNew = query.has('new') && !moment.at;
   return html`<${Split} open=${name || isNew} list=${list}>
-    ${isNew ? html`<${NewKey} below=${name} />` : name ? html`<${Key} key=${name} name=${name} />` : html`<p class="empty">Select a key to see its value.</p>`}<//>`;
+    ${isNew ? html`<${NewKey} key=${query.get('new')} below=${name} folder=${query.get('new') === 'folder'} />`
+    : name ? html`<${Key} key=${name} name=${name} version=${root.index} />` : html`<p class="empty">Select a key to see its value.</p>`}<//>`;
 }
 
-// flagsOf extracts the flags as a string, because JSON.parse would round a 64-bit integer.
-const flagsOf = (text) => text.match(/"Flags":\s*(\d+)/)?.[1] || '0';
+// useTTL returns the remaining seconds of a key that has a TTL. The change stream omits the TTL.
+function useTTL(name, live) {
+  const ttl = useRef();
+  const now = useNow(ttlPause);
+  ttl.current = useRead(live.value?.length > 0 && !moment.at && `${keyPath(name)}?stale`, `${live.index} ${ttl.current ? now : ''}`).headers?.get('X-Muster-Ttl');
+  return ttl.current;
+}
 
-function Key({ name }) {
-  const path = `/v1/kv/${escape(name)}`;
-  const live = useLive(path);
-  const ttl = useRead(live.value && !moment.at && `${path}?stale`, live.index).headers?.get('X-Muster-Ttl'); // the stream omits the TTL
+async function deleteKey({ Key: name, ModifyIndex, Session }) {
+  const text = ['The key will be deleted unless it has been modified in the meantime. Watchers will be notified.', ...(Session ? ['The key is locked, and deleting it breaks the lock.'] : [])];
+  if (!await confirm({ title: `Delete ${name}?`, text, button: 'Delete' })) return;
+  if (!await change('DELETE', `${keyPath(name)}?cas=${ModifyIndex}`)) throw new Error('Not deleted: the key was modified. Review its current value and try again.');
+}
+
+// Key shows a key or a folder. A folder can have a value of its own. version changes with any key.
+function Key({ name, version }) {
+  const live = useLive(keyPath(name));
+  const ttl = useTTL(name, live);
   const denied = useDenied('key', name);
-  const isDraft = useDrafts();
-  const [editing, edit] = useState(isDraft(`keys/${name}`));
+  const hasDraft = useDrafts()(`keys/${name}`);
+  const [editing, edit] = useState(hasDraft);
+  const [run, busy, error] = useWork();
   const entry = live.value?.[0];
-  const head = (more) => html`<${Head} view="keys" kind="Key" name=${name}>${more}<//><${Problem} error=${live.error} />`;
-  if (live.value === undefined) return head();
-  const flags = flagsOf(live.text);
-  if (editing && !moment.at) return html`${head()}<${Editor} name=${name} entry=${entry} flags=${flags} ttl=${ttl} onEnd=${() => edit(false)} />`;
-  if (!entry) return html`${head(html`<p class="quiet">${name.endsWith('/') ? 'This prefix has no value of its own.' : 'This key does not exist.'}</p>`)}<${History} name=${name} denied=${denied} />`;
-  const value = fromBase64(entry.Value);
+  const known = live.value !== undefined;
+  const folder = name.endsWith('/');
+  const head = (more) => html`<${Head} view="keys" kind=${folder ? 'Folder' : 'Key'} name=${name}>${more}<//><${Problem} error=${error} /><${Problem} error=${live.error} />`;
+  if (editing && !moment.at && (known || hasDraft)) return html`${head()}<${Editor} name=${name} entry=${entry} known=${known} ttl=${ttl} onEnd=${() => edit(false)} />`;
+  const contents = folder && html`<${FolderKeys} name=${name} version=${version} />`;
+  if (!known) return html`${head()}${contents}`;
+  const history = !moment.at && html`<${History} name=${name} entry=${entry} denied=${denied} />`;
+  if (!entry && !folder) return html`${head(html`<p class="quiet">This key does not exist.</p>`)}${history}`;
+  const value = fromBase64(entry?.Value);
   const text = asText(value);
-  const remove = async () => {
-    if (!await confirm({ title: `Delete ${name}?`, text: ['The key will be deleted unless it has been modified in the meantime. Watchers will be notified.'], button: 'Delete' })) return;
-    if (!await change('DELETE', `${path}?cas=${entry.ModifyIndex}`)) await confirm({ title: 'Not deleted', text: ['The key was modified. Review its current value and try again.'], button: 'OK' });
-  };
+  const hasValue = !folder || value.length > 0;
   const fixed = moment.at ? 'Historical values are read-only.' : denied;
   const why = fixed || (text === null ? 'Binary values cannot be edited here.' : lineEnd(text) === null ? 'This value cannot be edited here, because the editor would not preserve its line endings.' : '');
   return html`${head(html`<div class="buttons">
-      <button type="button" disabled=${why !== ''} onClick=${() => edit(true)}>Edit</button>
-      <${Download} name=${name} value=${value} />
-      <button type="button" disabled=${fixed !== ''} onClick=${remove}>Delete</button>
+      ${entry && html`<button type="button" disabled=${why !== ''} onClick=${() => edit(true)}>${folder ? 'Edit value' : 'Edit'}</button>`}
+      ${hasValue && html`<${Download} name=${name} value=${value} />`}
+      ${folder && !moment.at && html`<a class="button" href=${link('keys', name, { new: 'key' })}>New key</a>`}
+      <button type="button" disabled=${fixed !== ''} aria-disabled=${Boolean(busy)} onClick=${() => busy || run(() => (folder ? deleteFolder(name) : deleteKey(entry)))}>${folder ? 'Delete folder' : 'Delete'}</button>
     </div>${why && html`<p class="quiet">${why}</p>`}`)}
-    <${Value} bytes=${value} text=${text} />
-    <${Facts} of=${[['Size', size(value.length)], ['Flags', flags !== '0' && flags], ['Modify index', entry.ModifyIndex], ['Create index', entry.CreateIndex],
+    ${hasValue && html`<${Value} bytes=${value} text=${text} />`}
+    ${contents}
+    ${entry && html`<${Facts} of=${[['Size', hasValue && size(value.length)], ['Flags', entry.Flags !== 0 && entry.Flags], ['Modify index', entry.ModifyIndex], ['Create index', entry.CreateIndex],
     ['Locked by', entry.Session && html`<a href=${link('sessions', entry.Session)}>${entry.Session}</a>`],
-    ['TTL', ttl && `${ttl} s remaining`]]} />
-    ${!moment.at && html`<${History} name=${name} entry=${entry} denied=${denied} />`}`;
+    ['TTL', ttl && `${ttl} s remaining`]]} />`}
+    ${history}`;
 }
 
 // Value renders a value as text or as a hex dump.
@@ -137,10 +157,11 @@ function Download({ name, value }) {
   return html`<button type="button" onClick=${save}>Download</button>`;
 }
 
-// Editor saves a value only if the key has not changed since editing began.
-function Editor({ name, entry, flags, ttl, onEnd }) {
+// Editor saves a value only if the key has not changed since editing began. known is false while
+// the key cannot be read, in which case the editor still shows the user's draft.
+function Editor({ name, entry, known, ttl, onEnd }) {
   const field = useRef();
-  const [draft, write, forget, giveUp] = useDraft(`keys/${name}`, { index: entry?.ModifyIndex, ...textOf(entry) });
+  const [draft, write, forget, giveUp] = useDraft(`keys/${name}`, { index: entry?.ModifyIndex || 0, base: describe(entry), ...textOf(entry) });
   const [run, busy, error] = useWork();
   useEffect(() => {
     const page = field.current.closest('.detail');
@@ -148,7 +169,7 @@ function Editor({ name, entry, flags, ttl, onEnd }) {
     return () => queueMicrotask(() => document.activeElement === document.body && page.querySelector('h1')?.focus());
   }, []);
   const index = entry?.ModifyIndex || 0;
-  const changed = !busy && index !== draft.index;
+  const changed = known && !busy && index !== draft.index;
   const save = async (event) => {
     event.preventDefault();
     const bytes = new TextEncoder().encode(draft.text.replaceAll('\n', draft.end));
@@ -157,19 +178,16 @@ function Editor({ name, entry, flags, ttl, onEnd }) {
     const text = [...json, ...yaml];
     if (text.length > 0 && !await confirm({ title: `Save invalid ${json.length > 0 ? 'JSON' : 'YAML'}?`, text, detail, button: 'Save anyway' })) return;
     run(async () => {
-      if (!await change('PUT', `/v1/kv/${escape(name)}?cas=${draft.index}&flags=${flags}`, bytes)) throw new Error('Not saved: the key was modified while you were editing it.');
+      if (!await replaceValue(name, draft.index, bytes)) throw new Error('Not saved: the key was modified while you were editing it.');
       forget();
       onEnd();
     });
   };
   return html`<form class="editor" onSubmit=${save}>
-    ${changed && html`<div class="problem" role="alert">
-      <p>${entry ? 'This key was modified while you were editing it. Its current value is:' : 'This key was deleted while you were editing it.'}</p>
-      ${entry && html`<${Value} bytes=${fromBase64(entry.Value)} text=${asText(fromBase64(entry.Value))} />`}
-      <button type="button" onClick=${() => write({ index })}>Keep my version</button>
-    </div>`}
+    ${changed && html`<${Conflict} before=${draft.base} after=${entry ? describe(entry) : draft.base} onKeep=${() => write({ index, base: describe(entry) })}>
+      This key was ${entry ? 'modified' : 'deleted'} while you were editing it.<//>`}
     <${SourceEditor} field=${field} readonly=${busy} text=${draft.text} onInput=${(text) => write({ text })} />
-    ${ttl && html`<p class="quiet">This key has a TTL. Saving removes the TTL.</p>`}
+    ${ttl && html`<p class="quiet">This key has a TTL. Saving keeps the time at which the key expires.</p>`}
     <${Problem} error=${error} />
     <div class="buttons"><button class="primary" disabled=${busy || changed}>Save</button><button type="button" onClick=${async () => await giveUp() && onEnd()}>Cancel</button></div>
   </form>`;
@@ -181,21 +199,27 @@ function textOf(entry) {
   return { text: text.replaceAll('\r\n', '\n'), end: lineEnd(text) };
 }
 
-function NewKey({ below }) {
-  const [{ key, value }, write, forget, giveUp] = useDraft('new key', { key: below, value: '' });
+// describe returns a key's value as text for a comparison.
+const describe = (entry) => (asText(fromBase64(entry?.Value)) === null ? '(binary value)' : textOf(entry).text);
+
+// NewKey creates a key, or a folder, which is an empty key whose name ends with a slash.
+function NewKey({ below, folder }) {
+  const title = folder ? 'New folder' : 'New key';
+  const [{ key, value }, write, forget, giveUp] = useDraft(title, { key: below, value: '' });
   const [run, busy, error] = useWork();
   const save = (event) => {
     event.preventDefault();
+    const name = folder && !key.endsWith('/') ? `${key}/` : key;
     run(async () => {
-      if (!await change('PUT', `/v1/kv/${escape(key)}?cas=0`, new TextEncoder().encode(value))) throw new Error(`The key ${key} already exists.`);
+      if (!await change('PUT', `${keyPath(name)}?cas=0`, new TextEncoder().encode(value))) throw new Error(`The ${folder ? 'folder' : 'key'} ${name} already exists.`);
       forget();
-      go(link('keys', key));
+      go(link('keys', name));
     });
   };
-  return html`<header class="head"><a class="back" href=${link('keys')}>All keys</a><h1>New key</h1></header>
+  return html`<header class="head"><a class="back" href=${link('keys')}>All keys</a><h1>${title}</h1></header>
     <form class="editor" onSubmit=${save}>
-      <label>Name <input required value=${key} spellcheck=${false} onInput=${(e) => write({ key: e.target.value })} /></label>
-      <${SourceEditor} readonly=${busy} text=${value} onInput=${(text) => write({ value: text })} />
+      <label>Name <input required value=${key} spellcheck=${false} autocapitalize="off" onInput=${(e) => write({ key: e.target.value })} /></label>
+      ${!folder && html`<${SourceEditor} readonly=${busy} text=${value} onInput=${(text) => write({ value: text })} />`}
       <${Problem} error=${error} />
       <div class="buttons"><button class="primary" disabled=${busy}>Create</button><button type="button" onClick=${async () => await giveUp() && go(link('keys', below))}>Cancel</button></div>
     </form>`;

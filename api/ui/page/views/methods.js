@@ -2,7 +2,7 @@
 
 import { name as escape } from '../parts/agent.js';
 import { html } from '../parts/html.js';
-import { useRead } from '../parts/live.js';
+import { useLive, useRead } from '../parts/live.js';
 import { Facts, Head, Problem, codes, pairs } from '../parts/parts.js';
 import { count } from '../parts/words.js';
 
@@ -13,9 +13,9 @@ const withoutUser = (url) => codes(url?.replace(/\/\/[^/]*@/, '//'));
 const settings = [['host', 'API server', withoutUser], ['jwksurl', 'JWKS URL', withoutUser], ['oidcdiscoveryurl', 'OIDC discovery URL', withoutUser],
   ['boundissuer', 'Issuer', codes], ['boundaudiences', 'Audiences', codes], ['claimmappings', 'Claims', pairs], ['listclaimmappings', 'List claims', pairs]];
 
-export function Method({ name }) {
-  const { value: m, error } = useRead(`/v1/acl/auth-method/${escape(name)}`);
-  const rules = useRead(m && `/v1/acl/binding-rules?authmethod=${escape(name)}`);
+export function Method({ name, version }) {
+  const { value: m, error } = useRead(`/v1/acl/auth-method/${escape(name)}?stale`, version);
+  const rules = useLive(m && `/v1/acl/binding-rules?authmethod=${escape(name)}`);
   const config = new Map(Object.entries(m?.Config || {}).map(([key, value]) => [key.toLowerCase(), value]));
   return html`<${Head} view="access/auth-methods" kind="Auth method" name=${name}><p class="quiet">${m?.Description}</p><//>
     <${Problem} error=${error || rules.error} />

@@ -22,7 +22,7 @@ const labelsOf = ({ Locality: l, Meta }) => [...Object.entries(Meta || {}), ['re
 // useLabels returns the zone, region and metadata of each node as searchable text. It reads them
 // from the catalog, because /v1/health/summary lacks them.
 function useLabels(wanted, index) {
-  const { value, error } = useRead(wanted && index && '/v1/catalog/nodes?stale', `${moment.at} ${usePaced(index, labelsPause)}`);
+  const { value, error } = useRead(wanted && index && '/v1/catalog/nodes?stale', usePaced(index, labelsPause));
   return { of: useMemo(() => new Map(value?.map((n) => [n.Node, labelsOf(n)])), [value]), error, busy: wanted && !value && !error };
 }
 
@@ -78,7 +78,7 @@ function useAgentTags(node) {
 }
 
 function Node({ name, row, own: asked, index, drain }) {
-  const version = `${moment.at} ${usePaced(index, row ? (1000 * total(row)) / reloadedPerSecond : 0)}`;
+  const version = usePaced(index, row ? (1000 * total(row)) / reloadedPerSecond : 0);
   const checks = useRead(`/v1/health/node/${escape(name)}?stale`, version);
   const detail = useRead(`/v1/catalog/node-services/${escape(name)}?stale`, version);
   const own = (checks.value || []).filter((c) => !c.ServiceID);

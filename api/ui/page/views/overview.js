@@ -3,6 +3,7 @@
 // and selects, groups and orders the findings.
 
 import { connection } from '../parts/agent.js';
+import { useDoubt } from '../parts/connection.js';
 import { Finding, Findings, Notes, causesOf, useDoctor } from './doctor.js';
 import { html } from '../parts/html.js';
 import { moment, useHeard, useLive, useRead } from '../parts/live.js';
@@ -28,23 +29,32 @@ const levels = { error: 'critical', warning: 'warning', ok: 'passing' }; // the 
 // useVerdict returns the agent's overall assessment of the datacenter. It requests the assessment
 // again whenever a new overview or a new report of the doctor arrives.
 function useVerdict(live, doctor) {
-  const { value, error } = useRead(live.value && '/v1/health/overview?verdict&stale', `${moment.at} ${live.received} ${doctor.received}`);
+  const { value, error } = useRead(live.value && '/v1/health/overview?verdict&stale', `${live.received} ${doctor.received}`);
   const outdated = value?.Verdict?.Level === 'ok' && value.Totals.Attention !== live.value?.Totals.Attention; // the next verdict can be delayed while the doctor runs
   return error || outdated ? undefined : value?.Verdict;
 }
 
-function Headline({ leaderless, report, verdict }) {
-  const [level, text] = leaderless ? ['error', 'The cluster has no leader'] : !report ? [null, 'Overview']
-    : verdict ? [verdict.Level, verdict.Headline] : [null, 'Examining the datacenter…'];
+// headlineOf returns the level and the text of the headline. If the page may be out of date, a known
+// problem is still shown, but an all-clear is not.
+function headlineOf({ leaderless, doubt, report, verdict }) {
+  if (doubt && connection.lost) return ['unknown', 'The agent does not respond'];
+  if (leaderless) return ['error', 'The cluster has no leader'];
+  if (!report) return [null, 'Overview'];
+  if (doubt && !['error', 'warning'].includes(verdict?.Level)) return ['unknown', 'The current state is unknown'];
+  return verdict ? [verdict.Level, verdict.Headline] : [null, 'Examining the datacenter…'];
+}
+
+function Headline(state) {
+  const [level, text] = headlineOf(state);
   return html`<div class="headline ${levels[level] || ''}">${level && html`<${Status} is=${levels[level] || level} quiet />`}<h1>${text}</h1></div>`;
 }
 
-function Examined({ doctor: { value, error, examined }, verdict }) {
+function Examined({ doctor: { value, error, examined }, verdict, doubt }) {
   if (error?.status === 403) return html`<p class="quiet">Examining the servers and hosts requires operator:read.</p>`;
   if (!value || moment.at) return null;
   const { Warnings, FailureTolerance } = value.Verdict || {};
   const facts = [Warnings > 0 && count(Warnings, 'warning that may be intended', 'warnings that may be intended'), value.Unchecked.length > 0 ? 'incomplete' : verdict?.NotExamined[0]];
-  return html`${FailureTolerance >= 0 && html`<p class=${FailureTolerance === 0 ? 'warning' : 'quiet'}>${tolerance(FailureTolerance)}</p>`}
+  return html`${FailureTolerance >= 0 && !doubt && html`<p class=${FailureTolerance === 0 ? 'warning' : 'quiet'}>${tolerance(FailureTolerance)}</p>`}
     <p class="quiet">Examined <${When} time=${examined} />${facts.filter(Boolean).map((text) => ` · ${text}`)}</p>`;
 }
 
@@ -75,6 +85,7 @@ export function Overview() {
   const { value, error } = live;
   const { at } = useHeard(moment);
   const leaderless = !useHeard(connection).leader && !at;
+  const doubt = Boolean(useDoubt()) && !at;
   const doctor = useDoctor();
   const report = value?.Totals.Nodes > 0 && value;
   const verdict = useVerdict(live, doctor);
@@ -82,8 +93,8 @@ export function Overview() {
   const faults = findings.filter((f) => f.Urgent).sort((a, b) => isQuorumLoss(b) - isQuorumLoss(a));
   const removed = (report?.Removed || []).filter((s) => !faults.some((f) => f.Services?.includes(s.Service)));
   return html`<header class="head"><a class="back" href=${link('services')}>All services</a>
-      <${Headline} leaderless=${leaderless} report=${!error && report} verdict=${verdict} />
-      ${value && html`<p class="quiet">${report ? totals(report) : none('services', { hidden: value.Restricted })}</p>`}<${Examined} doctor=${doctor} verdict=${verdict} /></header>
+      <${Headline} leaderless=${leaderless} doubt=${doubt} report=${!error && report} verdict=${verdict} />
+      ${value && html`<p class="quiet">${report ? `${doubt ? 'Last known: ' : ''}${totals(report)}` : none('services', { hidden: value.Restricted })}</p>`}<${Examined} doctor=${doctor} verdict=${verdict} doubt=${doubt} /></header>
     <${Problem} error=${error} />
     ${report && (leaderless || error) && html`<p class="problem" role="status">This is the last known state. Later failures and recoveries are missing.</p>`}
     <${Cards} title="Faults" cards=${faults.map((f) => html`<${Finding} of=${f} />`)} />

@@ -1,12 +1,16 @@
 // The point-in-time selector and the key history.
 
-import { change, name as escape, read } from '../parts/agent.js';
-import { html, useState } from '../parts/html.js';
-import { moment, show, useHeard, useRead } from '../parts/live.js';
+import { read } from '../parts/agent.js';
+import { ChangedLines } from '../parts/conflict.js';
+import { html, useEffect, useRef, useState } from '../parts/html.js';
+import { keyPath, replaceValue } from '../parts/kv.js';
+import { moment, purgeCheck, show, useHeard, useRead } from '../parts/live.js';
 import { Problem, confirm, useWork } from '../parts/parts.js';
-import { asText, compare, fromBase64, jsonWarning } from '../parts/value.js';
-import { When, span, stamp } from '../parts/words.js';
+import { asText, fromBase64, jsonWarning } from '../parts/value.js';
+import { When, span, stamp, useNow } from '../parts/words.js';
 import { Author } from '../parts/authors.js';
+
+const dragPause = 150; // milliseconds for which the slider must rest; browsers limit changes of the URL
 
 const hour = 3_600_000;
 
@@ -18,21 +22,56 @@ async function oldest() {
   return Date.parse(message.match(/2\d{3}-\d\d-\d\dT[\d:.]+Z/)?.[0]) || Date.now() - hour;
 }
 
-// Past selects a point in time.
+const BackToLive = () => html`<button type="button" onClick=${() => show(null)}>Back to live</button>`;
+
+// NoHistory takes the place of a view that could only show live data under a past time.
+export const NoHistory = ({ what }) => html`<div class="page"><header class="head"><h1>${what} has no history</h1>
+  <p class="quiet">The servers keep the history of services, nodes and KV keys only.</p><div class="buttons"><${BackToLive} /></div></header></div>`;
+
+// Past selects a point in time. It begins with the current time, which freezes the page.
 export function Past() {
-  const [range, set] = useState(null);
   const { at } = useHeard(moment);
-  const open = () => oldest().then((from) => set({ from: Math.min(from + 1000, Date.now()), to: Date.now() }));
-  const close = () => {
-    set(null);
-    show(null);
+  return at ? html`<${TimeSelector} at=${at} />` : html`<button type="button" class="plain" onClick=${() => show(Date.now())}>History</button>`;
+}
+
+function TimeSelector({ at }) {
+  const [range, setRange] = useState(null);
+  const [typed, type] = useState(null);
+  const [dragged, drag] = useState(null);
+  const field = useRef();
+  useEffect(() => {
+    oldest().then((from) => setRange({ from: Math.min(from + 1000, Date.now()), to: Date.now() }));
+  }, []);
+  useEffect(() => {
+    if (!dragged) return undefined;
+    const timer = setTimeout(() => {
+      show(dragged);
+      drag(null);
+    }, dragPause);
+    return () => clearTimeout(timer);
+  }, [dragged]);
+  const submit = (event) => {
+    event.preventDefault();
+    const text = field.current.value.trim();
+    const time = /^\d{4}-\d\d-\d\d[ T]\d\d:\d\d/.test(text) && Date.parse(text.replace(' ', 'T'));
+    if (time > 0 && time <= Date.now()) {
+      show(time);
+      type(null);
+    } else {
+      field.current.setCustomValidity(`Enter a time in the past, such as ${stamp(at)}.`);
+      field.current.reportValidity();
+    }
   };
-  if (!range) return html`<button type="button" class="plain" onClick=${open}>History</button>`;
-  return html`<div class="past" role="group" aria-label="Point-in-time view">
-    <label>As of <b>${stamp(at || range.to)}</b>
-      <input type="range" min=${range.from} max=${range.to} step="1000" value=${at || range.to} aria-valuetext=${`${span(range.to - (at || range.to))} ago`}
-        onInput=${(e) => show(Number(e.target.value))} /></label>
-    <button type="button" onClick=${close}>Back to live</button></div>`;
+  const enter = (text) => { // null restores the selected time, so that the field never names a time that is not shown
+    field.current?.setCustomValidity('');
+    type(text);
+  };
+  return html`<form class="past" aria-label="Point-in-time view" onSubmit=${submit}>
+    <label>As of <input name="at" ref=${field} spellcheck=${false} autocomplete="off" enterkeyhint="go" title="Type a local time, and press Enter" value=${typed ?? stamp(at)}
+      onInput=${(e) => enter(e.target.value)} onBlur=${() => enter(null)} /></label>
+    ${range && html`<input type="range" aria-label="Point in time" min=${Math.min(range.from, at)} max=${Math.max(range.to, at)} step="any" value=${dragged || at}
+      aria-valuetext=${`${span(Date.now() - at)} ago`} onInput=${(e) => drag(Math.round(e.target.value))} />`}
+    <${BackToLive} /></form>`;
 }
 
 const done = { set: 'Written', delete: 'Deleted', expired: 'Expired', lock: 'Locked', unlock: 'Unlocked' };
@@ -43,24 +82,27 @@ export function History({ name, entry, denied }) {
   const [chosen, choose] = useState(null);
   const [run, busy, error] = useWork();
   const index = entry?.ModifyIndex || 0;
-  const { value: steps } = useRead(`/v1/kv/${escape(name)}?history&stale`, index);
+  const path = `${keyPath(name)}?history&stale`;
+  const now = useNow(purgeCheck);
+  const { value: steps } = useRead(path, `${index} ${chosen} ${chosen && now}`);
   if (!steps?.[0]?.Op) return null;
   const step = steps.find((s) => s.Index === chosen);
   const restore = async () => {
     const text = [`The value from ${stamp(step.Time)} will be restored unless the key has been modified in the meantime.`, ...jsonWarning(fromBase64(entry?.Value), fromBase64(step.Value))];
     if (!await confirm({ title: `Restore ${name}?`, text, button: 'Restore' })) return;
     run(async () => {
-      if (!await change('PUT', `/v1/kv/${escape(name)}?cas=${index}&flags=${step.Flags}`, fromBase64(step.Value))) throw new Error('The key was modified. Review its current value and try again.');
+      if ((await read(path)).value?.find((s) => s.Index === step.Index)?.Purged) throw new Error('Not restored: the value was purged.');
+      if (!await replaceValue(name, index, fromBase64(step.Value), step.Flags)) throw new Error('The key was modified. Review its current value and try again.');
       choose(null);
     });
   };
-  return html`<h2>History</h2><ul class="instances">${steps.map((s) => html`<li key=${s.Index}>
+  return html`<h2>History</h2><${Problem} error=${error} /><ul class="instances">${steps.map((s) => html`<li key=${s.Index}>
     <button type="button" class="step" aria-expanded=${s.Index === chosen} onClick=${() => choose(s.Index === chosen ? null : s.Index)}>
       ${done[s.Op] || s.Op} <${When} time=${s.Time} /><span class="quiet"> ${s.By && html`<${Author} of=${s.By} />`}</span></button>
     ${s === step && s.Purged && html`<p class="instance-detail quiet">This value was purged.</p>`}
     ${s === step && !s.Purged && s.Op !== 'delete' && s.Op !== 'expired' && html`<div class="instance-detail">
       <${Difference} before=${fromBase64(s.Value)} after=${fromBase64(entry?.Value)} />
-      <button type="button" disabled=${busy || denied !== ''} onClick=${restore}>Restore this value</button><${Problem} error=${error} /></div>`}
+      <button type="button" disabled=${busy || denied !== ''} onClick=${restore}>Restore this value</button></div>`}
   </li>`)}</ul>`;
 }
 
@@ -71,7 +113,3 @@ function Difference({ before, after }) {
   return html`<${ChangedLines} before=${a} after=${b} />
     <p class="quiet">Lines marked - are from this version; lines marked + are current.</p>`;
 }
-
-const signs = { '-': 'then', '+': 'now' };
-
-export const ChangedLines = ({ before, after }) => html`<pre class="value">${compare(before, after).map(([sign, line], i) => html`<span key=${i} class=${signs[sign] || 'both'}>${`${sign} ${line}\n`}</span>`)}</pre>`;

@@ -1,8 +1,9 @@
 // The servers view: leader, replication lag and failure tolerance.
 
-import { remote } from '../parts/agent.js';
+import { connection, remote } from '../parts/agent.js';
+import { useDoubt } from '../parts/connection.js';
 import { html } from '../parts/html.js';
-import { usePolled } from '../parts/live.js';
+import { useHeard, usePolled } from '../parts/live.js';
 import { Facts, Problem, Status, byName } from '../parts/parts.js';
 import { link } from '../parts/route.js';
 import { Since, bytes, count, span } from '../parts/words.js';
@@ -35,7 +36,10 @@ function WithoutLeader() {
       <span class="quiet"> ${memberStatus[m.Status]}, <code>${m.Addr}</code>${m.Tags.muster_version && `, version ${m.Tags.muster_version}`}</span></li>`)}</ul></div>`;
 }
 
-export const Servers = ({ leader }) => (leader ? html`<${WithLeader} />` : leader !== undefined && html`<${WithoutLeader} />`);
+export function Servers() {
+  const { polled, leader } = useHeard(connection);
+  return polled && (leader ? html`<${WithLeader} />` : html`<${WithoutLeader} />`);
+}
 
 // useVersions returns a function that gives a server's Muster version, which only its gossip tags have.
 function useVersions() {
@@ -45,17 +49,18 @@ function useVersions() {
 
 function WithLeader() {
   const versionOf = useVersions();
+  const doubt = useDoubt();
   const { value: state, error } = usePolled('/v1/operator/autopilot/state');
   const servers = Object.values(state?.Servers || {}).sort((a, b) => (b.Status === 'leader') - (a.Status === 'leader') || a.Name.localeCompare(b.Name));
   const newest = Math.max(...servers.map((s) => s.LastIndex));
   return html`<div class="page">
-    <header class="head"><h1>${state ? count(servers.length, 'server') : 'Servers'}</h1>${state && html`<p class=${state.FailureTolerance === 0 && servers.length > 1 ? 'warning' : ''}>${tolerance(state.FailureTolerance, state.Voters?.length)}</p>`}</header>
+    <header class="head"><h1>${state ? count(servers.length, 'server') : 'Servers'}</h1>${state && !doubt && html`<p class=${state.FailureTolerance === 0 && servers.length > 1 ? 'warning' : ''}>${tolerance(state.FailureTolerance, state.Voters?.length)}</p>`}</header>
     <${Problem} error=${error} />
     ${servers.length > 0 && html`<div class="wide"><table>
       <thead><tr><th>Server</th><th>Health</th><th>Role</th><th>Version</th><th>Voter</th><th>Lag</th><th>Last contact</th><th>Address</th></tr></thead>
       <tbody>${servers.map((s) => html`<tr key=${s.ID}>
         <th scope="row"><${Status} is=${s.Healthy ? 'passing' : 'critical'} quiet /> <a href=${link('nodes', s.Name)}>${s.Name}</a></th>
-        <td class=${s.Healthy ? '' : 'critical'}>${condition(s)} ${!s.StableSince.startsWith('0001') && html`<${Since} time=${s.StableSince} />`}</td>
+        <td class=${s.Healthy ? '' : 'critical'}>${doubt && 'was '}${condition(s)} ${!doubt && !s.StableSince.startsWith('0001') && html`<${Since} time=${s.StableSince} />`}</td>
         <td>${s.Status === 'leader' ? html`<b>leader</b>` : 'follower'}${s.NodeStatus !== 'alive' && `, ${s.NodeStatus}`}</td>
         <td>${versionOf(s)}</td>
         <td>${s.Status === 'non-voter' ? 'no' : 'yes'}</td>

@@ -7,7 +7,7 @@ import { DNSNames, NamedPorts } from './dns.js';
 import { Exclusion, Failure, useFailingSince } from './failures.js';
 import { Health, byHealth, byStatus, checkStatus, order, statusOf, statusPhrase } from '../parts/health.js';
 import { html, useEffect, useMemo, useState } from '../parts/html.js';
-import { moment, useLive, usePaced, useRead } from '../parts/live.js';
+import { useLive, usePaced, useRead } from '../parts/live.js';
 import { Overview } from './overview.js';
 import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, codes, matches, missing, none, pairs, useNarrow } from '../parts/parts.js';
 import { link, replace, urlFilter } from '../parts/route.js';
@@ -19,13 +19,14 @@ import { Share, Traffic, hasOwnWeights, ownTags, useTraffic, zoneOf } from './tr
 export const shownAtOnce = 100;
 
 const searchPause = 300; // milliseconds between searches while typing
+const refreshPause = 2000; // milliseconds between repeated searches while the catalog changes
 
 // useSearch returns a predicate that reports whether a service matches the search. Names and tags
-// are matched in the browser, at once. Addresses and metadata are not in the health summary, so the
-// agent searches those.
-function useSearch(search, services) {
+// are matched in the browser, at once. Nodes, addresses and metadata are not in the health summary,
+// so the agent searches those. index is the index of the summary.
+function useSearch(search, index) {
   const words = usePaced(search.trim(), searchPause);
-  const { value, error } = useRead(words && `/v1/catalog/services?stale&search=${escape(words)}`, `${moment.at} ${services}`);
+  const { value, error } = useRead(words && `/v1/catalog/services?stale&search=${escape(words)}`, usePaced(index, refreshPause));
   const test = useMemo(() => (s) => matches(search, serviceLabel(s.Name), ...s.Tags) || Object.hasOwn(value || {}, s.Name), [search, value]);
   return { test, error, busy: words !== search.trim() || (words && !value && !error) };
 }
@@ -43,10 +44,10 @@ export function Services({ name, query, home, summary }) {
   const rows = useMemo(() => (all || []).map((s) => ({ ...s, key: s.Name, status: statusOf(s) })).sort(byHealth), [all]);
   const tally = { all: rows.length, critical: 0, warning: 0, passing: 0, none: 0 };
   rows.forEach((r) => { tally[r.status] += 1; });
-  const found = useSearch(search, rows.length);
+  const found = useSearch(search, summary.index);
   const shown = useMemo(() => rows.filter((r) => (status === 'all' || r.status === status) && found.test(r)), [rows, status, found.test]);
   const list = html`
-    <${Search} value=${search} onInput=${find} label="Filter by name, tag, address or metadata" />
+    <${Search} value=${search} onInput=${find} label="Name, tag, node, address or metadata" />
     <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', 'All'], ['critical', 'Outage'], ['warning', 'Degraded']].map(([id, text]) => [id, text, all && tally[id]])}>
       ${narrow && html`<a class="button" href=${link('services', '', { overview: '' })}>Overview</a>`}<//>
     <${Rows} rows=${shown} current=${name} label="Services" href=${(r) => link('services', r.Name)} draw=${(r) => html`
@@ -61,6 +62,7 @@ export function Services({ name, query, home, summary }) {
 const entryStatus = (entry) => ['critical', 'warning', 'unknown'].find((s) => entry.Checks.some((c) => checkStatus(c) === s && c.Type !== 'drain')) || (entry.Drained ? 'none' : 'passing');
 
 const shownTags = 4;
+const longID = 24; // on a phone, a longer instance ID gets a row of its own
 
 const Tags = ({ of: tags }) => html`${tags.slice(0, shownTags).map((tag) => html` <span class="badge tag">${short(tag, 40)}</span>`)}
   ${tags.length > shownTags && ` and ${tags.length - shownTags} more`}`;
@@ -79,7 +81,7 @@ function Service({ name, query }) {
   const [most, more] = useState(shownAtOnce);
   const entries = useMemo(() => (live.value || []).map((e) => ({ ...e, key: instanceKey(e.Node.Node, e.Service.ID), status: entryStatus(e) }))
     .sort((a, b) => order[a.status] - order[b.status] || byName(a.key, b.key)), [live.value]);
-  const { value: shares } = useRead(live.value && `/v1/shares/${escape(name)}`, live.index);
+  const { value: shares } = useRead(live.value && `/v1/shares/${escape(name)}?stale`, `${live.index} ${traffic.policy?.ModifyIndex}`);
   const shareOf = useMemo(() => new Map(shares?.Instances.map((s) => [instanceKey(s.Node, s.ServiceID), s])), [shares]);
   const shown = entries.filter((e) => matches(search, `${e.Node.Node}/${e.Service.ID}`, zoneOf(e) || '', searchText(e.Service, e.Node)));
   const expanded = expandedKeys(entries, query);
@@ -110,7 +112,7 @@ function Service({ name, query }) {
     ${(entries.length > 10 || search) && html`<input class="narrow" placeholder="Filter instances" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
     ${shown.length > 0 && html`<div class="headings" aria-hidden="true"><span>Instance</span><span>Node and tags</span><span>Address</span><span>Traffic</span></div>`}
     <ul class="instances" aria-label="Instances">${shown.filter((e, i) => i < most || isOpen(e)).map((e) => html`<li key=${e.key} class="drainable">
-      <button type="button" class="instance weighted" aria-expanded=${isOpen(e)} onClick=${() => toggle(e)}>
+      <button type="button" class="instance weighted ${e.Service.ID.length > longID ? 'long' : ''}" aria-expanded=${isOpen(e)} onClick=${() => toggle(e)}>
         <${Status} is=${e.status} quiet /><span class="name">${e.Service.ID}</span><span class="where">${e.Node.Node}${zoneOf(e) && html` <span class="zone">· zone ${zoneOf(e)}</span>`}
           <${Tags} of=${ownTags(e.Service, traffic.policy)} /></span>
         <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${shareOf.get(e.key)} policy=${traffic.policy} />

@@ -5,6 +5,7 @@ import { Etcd } from './etcd.js';
 import { html } from '../parts/html.js';
 import { Keys } from './keys.js';
 import { moment, useHeard, useRead } from '../parts/live.js';
+import { NoHistory } from './past.js';
 import { Choice } from '../parts/parts.js';
 import { go, link } from '../parts/route.js';
 import { ZooKeeper } from './zookeeper.js';
@@ -22,7 +23,7 @@ export function Stores({ name, query }) {
   const [current, , Browser] = stores.find(([id]) => id === query.get('store')) || stores[0];
   const options = stores.filter(([id, , , offered]) => offered || id === current);
   const selector = options.length > 1 && html`
-    <${Choice} label="Store" options=${options} value=${current} onChange=${(store) => go(link('keys', '', store === 'kv' ? {} : { store }))} />
-    ${at && current !== 'kv' && html`<p class="notice">This store has no history. It shows live data.</p>`}`;
+    <${Choice} label="Store" options=${options} value=${current} onChange=${(store) => go(link('keys', '', store === 'kv' ? {} : { store }))} />`;
+  if (at && current !== 'kv') return html`<${NoHistory} what="This store" />`;
   return html`<${Browser} name=${name} query=${query} selector=${selector} />`;
 }

@@ -1,5 +1,6 @@
 // Weights and shares of instances, and the editor for a service's traffic policy.
 
+import { Conflict } from '../parts/conflict.js';
 import { useDraft, useDrafts } from '../parts/drafts.js';
 import { html, useState } from '../parts/html.js';
 import { moment, useLive, usePaced, useRead } from '../parts/live.js';
@@ -46,7 +47,12 @@ const targetOf = (r) => [r.ServiceID, r.Tag && `tag ${r.Tag}`, r.Node && `on ${r
 // selectors, and whether it drains instances.
 const placeOf = (r) => JSON.stringify([...selectors.map(([name]) => r[name] || ''), drains(r)]);
 
-function describe(policy, entries) {
+// shadowOf returns the position of an earlier rule with the same selectors as the rule at the given
+// position, or -1. The later rule can never apply.
+const shadowOf = (rules, at) => rules.slice(0, at).findIndex((r) => (r.ServiceID || '') === (rules[at].ServiceID || '')
+  && sameName(r.Node || '', rules[at].Node || '') && sameName(r.Tag || '', rules[at].Tag || ''));
+
+function describe(policy, entries, separator = '; ') {
   const parts = (policy?.Weights || []).map((r, _, rules) => {
     const target = targetOf(r) || 'all others';
     if (!drains(r)) return `${target}: ${r.Percent ? `${r.Percent}%` : `weight ${r.Weight}`}`;
@@ -57,7 +63,7 @@ function describe(policy, entries) {
   if (policy?.PreferZone) parts.push(`prefers the caller's zone, up to an overload of ${policy.MaxOverloadPercent || 50}%`);
   if (policy?.WeightMeta) parts.push(`weights in the metadata key “${policy.WeightMeta}”`);
   if (policy?.WeightTag) parts.push(`weights in tags with the prefix “${policy.WeightTag}”`);
-  return parts.join('; ') || 'none';
+  return parts.join(separator) || 'none';
 }
 
 // useTraffic returns the live traffic policy of a service. policy is null if the service has none,
@@ -84,13 +90,14 @@ export const removeRule = (service, policy, rule, name, remarks) => save(service
 // Traffic shows the traffic policy of a service. entries holds the service's instances, and shares
 // is the agent's response to /v1/shares.
 export function Traffic({ traffic: { service, policy, error, denied }, entries, shares, version }) {
-  const [editing, edit] = useState(useDrafts()(policyPath(service)));
+  const hasDraft = useDrafts()(policyPath(service));
+  const [editing, edit] = useState(hasDraft);
   return html`${entries.some((e) => e.FailOpen) && html`<p class="problem" role="status">Failing open: too few instances are healthy, so critical instances receive traffic too.</p>`}
     ${entries.length > 0 && entries.every((e) => e.Drained) && html`<p class="problem" role="status">All instances are drained or have weight 0, so the service receives no traffic.</p>`}
     ${policy && shares?.Warnings.map((text) => html`<p class="problem" role="status">${text}</p>`)}
     ${shares?.Notes.map((text) => html`<p class="quiet">${text}</p>`)}
     ${error && html`<p class="quiet">Cannot read the traffic policy: ${error.message}</p>`}
-    ${policy !== undefined && (editing ? html`<${Editor} service=${service} version=${version} policy=${policy} entries=${entries} onEnd=${() => edit(false)} />` : html`<div class="traffic">
+    ${(policy !== undefined || (editing && hasDraft && !moment.at)) && (editing ? html`<${Editor} service=${service} version=${version} policy=${policy} entries=${entries} onEnd=${() => edit(false)} />` : html`<div class="traffic">
       <span class="quiet">Traffic policy: ${describe(policy, entries)}. ${denied}</span>
       ${!denied && html`<button type="button" onClick=${() => edit(true)}>Change weights</button>`}
     </div>`)}`;
@@ -101,13 +108,15 @@ export function Traffic({ traffic: { service, policy, error, denied }, entries, 
 const isPlaced = (rule) => rule.place === placeOf(rule);
 
 const draftOf = (policy) => ({
-  index: policy?.ModifyIndex || 0, rules: (policy?.Weights || []).map((r) => ({ ...r, place: placeOf(r) })), percent: policy?.MinHealthyPercent || 0,
+  index: policy?.ModifyIndex || 0, base: describe(policy, [], '\n'),
+  rules: (policy?.Weights || []).map((r) => ({ ...r, place: placeOf(r) })), percent: policy?.MinHealthyPercent || 0,
   preferZone: Boolean(policy?.PreferZone), overload: policy?.MaxOverloadPercent || '', meta: policy?.WeightMeta || '', tag: policy?.WeightTag || '',
 });
 
-// editOf returns the request for the preview of a draft. It omits rules without a number.
+// editOf returns the request for the preview of a draft. It omits rules without a number. It also
+// omits shadowed rules, because the agent would let such a rule replace the earlier one.
 function editOf(draft) {
-  const rules = (placed) => draft.rules.filter((r) => isPlaced(r) === placed && r[unitOf(r)] !== '').map(({ place, ...r }) => ({ ...r, [unitOf(r)]: Number(r[unitOf(r)]) }));
+  const rules = (placed) => draft.rules.filter((r, i) => shadowOf(draft.rules, i) < 0 && isPlaced(r) === placed && r[unitOf(r)] !== '').map(({ place, ...r }) => ({ ...r, [unitOf(r)]: Number(r[unitOf(r)]) }));
   const zones = draft.preferZone && { PreferZone: true, MaxOverloadPercent: Number(draft.overload) };
   return { Policy: { Weights: rules(true), MinHealthyPercent: Number(draft.percent), ...zones, WeightMeta: draft.meta, WeightTag: draft.tag }, Set: rules(false) };
 }
@@ -124,7 +133,8 @@ function Editor({ service, policy, entries, version, onEnd }) {
   const ordered = effect?.Policy.Weights || [];
   const matched = entries.map((e) => ordered[ruleOf(ordered, e)]).filter(Boolean).map(placeOf);
   const matches = (place) => matched.filter((m) => m === place).length;
-  const conflict = !busy && index !== draft.index;
+  const now = describe(policy, [], '\n');
+  const conflict = policy !== undefined && !busy && index !== draft.index;
   const add = (rule, at = 0) => write({ rules: rules.toSpliced(at, 0, rule) });
   const afterSelective = rules.findLastIndex((r) => r.Tag || r.Node || r.ServiceID) + 1;
   const addInstance = ({ target }) => {
@@ -143,8 +153,7 @@ function Editor({ service, policy, entries, version, onEnd }) {
   return html`<form class="policy" aria-label="Traffic policy" onSubmit=${submit}>
     <p class="quiet">The first matching rule applies. A percentage is for its instances together, and a weight for each. 0 excludes them.
       ${' '}New rules are saved in this order: weights of 0 for an ID, node or tag, then other rules by instance, by node and by tag.</p>
-    ${conflict && html`<div class="problem" role="alert"><p>The policy was modified while you were editing it. It is now: ${describe(policy, entries)}.</p>
-      <button type="button" onClick=${() => write({ index })}>Keep my version</button></div>`}
+    ${conflict && html`<${Conflict} before=${draft.base} after=${now} onKeep=${() => write({ index, base: now })}>The policy was modified while you were editing it.<//>`}
     <div class="inline">
       <button type="button" onClick=${() => add({ Tag: 'canary', Percent: 5 }, afterSelective)}>Add canary</button>
       <button type="button" onClick=${() => add({ Weight: '' }, afterSelective)}>Add rule</button>
@@ -170,6 +179,7 @@ function Editor({ service, policy, entries, version, onEnd }) {
 
 function Rule({ rules, at, matches, onChange }) {
   const rule = rules[at];
+  const shadow = shadowOf(rules, at);
   const field = (name) => ({ name, value: rule[name] ?? '', onInput: (e) => onChange(rules.with(at, { ...rule, [name]: e.target.value })) });
   const switchUnit = () => {
     const { Weight, Percent, ...selected } = rule;
@@ -182,6 +192,6 @@ function Rule({ rules, at, matches, onChange }) {
     <button type="button" onClick=${switchUnit}>${unitOf(rule) === 'Percent' ? 'Use a weight' : 'Use a percentage'}</button>
     <button type="button" disabled=${at === 0 || !isPlaced(rule)} onClick=${() => onChange(rules.toSpliced(at - 1, 2, rule, rules[at - 1]))}>Up</button>
     <button type="button" onClick=${() => onChange(rules.toSpliced(at, 1))}>Remove</button>
-    <span class="quiet">${count(matches, 'instance')}</span>
+    ${shadow < 0 ? html`<span class="quiet">${count(matches, 'instance')}</span>` : html`<span class="warning">Will not be saved, because rule ${shadow + 1} selects the same instances.</span>`}
   </div>`;
 }

@@ -16,7 +16,7 @@ const store = { ...sibling, filter: '' };
 
 const parentOf = (path) => path.slice(0, path.lastIndexOf('/')) || '/';
 
-const zxid = (n) => `0x${n.toString(16)}`;
+const zxid = (n) => `0x${BigInt(n).toString(16)}`;
 
 // children returns a link that lists the children of the znode at path. Without the children
 // parameter, the list shows the selected znode and its siblings.
