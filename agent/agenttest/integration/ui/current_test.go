@@ -129,21 +129,22 @@ func changeQuestion(t *testing.T, b *browser) {
 }
 
 // countServersAfterFailover requests the servers during an election, so that the winner gets the
-// request before it has polled the other servers.
+// request before it has polled the other servers. The former leader is isolated instead of stopped,
+// because the poll of a stopped server fails at once.
 func countServersAfterFailover(t *testing.T, b *browser) {
 	c := agenttest.StartCluster(t, 3, 0, withUI())
-	dead, survivor := c.Leader(), c.Followers()[0]
-	b.visit(t, survivor.URL("/ui/#/servers"))
+	dead, followers := c.Leader(), c.Followers()
+	b.visit(t, followers[0].URL("/ui/#/servers"))
 	b.until(`one('h1', '3 servers')`)
 	b.eval(`(window.fewest = 3, (async () => {
 		for (;;) {
-			const response = await fetch('/v1/operator/autopilot/state');
-			if (response.ok) window.fewest = Math.min(window.fewest, Object.keys((await response.json()).Servers).length);
+			try { // a request that waits for the former leader would miss the winner's first second
+				const response = await fetch('/v1/operator/autopilot/state', { cache: 'no-store', signal: AbortSignal.timeout(300) });
+				window.fewest = Math.min(window.fewest, Object.keys((await response.json()).Servers).length);
+			} catch {}
 		}
 	})(), true)`)
-	if err := dead.Stop(); err != nil {
-		t.Fatal(err)
-	}
+	c.Net.Part([]string{dead.Name}, []string{followers[0].Name, followers[1].Name})
 	b.until(`one('h1', '3 servers') && one('td.critical') && all('td', 'unknown').length >= 2`)
 	if fewest := b.eval(`window.fewest`); fewest != 3.0 {
 		t.Errorf("a response listed %v servers, want 3", fewest)
