@@ -3,8 +3,8 @@ package audit
 import "time"
 
 const (
-	// maxQueueBytes limits the total size of the records that wait to be written. Records that do
-	// not fit are dropped and counted as lost.
+	// maxQueueBytes limits the total size of the records that wait to be written. Once they have
+	// reached this size, further records are dropped and counted as lost.
 	maxQueueBytes = 8 << 20
 	// maxKeptBytes is the capacity of the largest write buffer that is kept for reuse.
 	maxKeptBytes = 256 << 10

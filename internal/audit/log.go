@@ -118,7 +118,9 @@ func (l *Log) enqueue(r Record, now time.Time) {
 	r.Agent = l.config.Agent
 	lines := r.appendTo(make([]byte, 0, usualLineBytes), now)
 	l.mu.Lock()
-	fits := len(l.queue)+len(lines) <= maxQueueBytes
+	// The record's own size does not count. Otherwise a caller could keep a write out of the log by
+	// sending a batch of keys whose record is larger than the queue.
+	fits := len(l.queue) < maxQueueBytes
 	if fits {
 		l.queue = append(l.queue, lines...)
 	}

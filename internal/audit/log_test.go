@@ -90,6 +90,18 @@ func TestHungDiskBlocksNothing(t *testing.T) {
 	})
 }
 
+// A batch of keys can have a record that is larger than the whole queue.
+func TestRecordLargerThanTheQueueIsWritten(t *testing.T) {
+	d := new(disk)
+	l := New(Config{File: d, Logger: slog.New(slog.DiscardHandler)})
+	const objects = maxQueueBytes/maxNameBytes + maxObjects
+	l.Add(Record{Objects: slices.Repeat([]string{strings.Repeat("x", maxNameBytes)}, objects)})
+	l.Close()
+	if got := strings.Count(d.text.String(), "\n"); got != objects/maxObjects {
+		t.Errorf("the file has %d lines, want %d", got, objects/maxObjects)
+	}
+}
+
 func TestSlowLookupDelaysNoRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := new(disk)
