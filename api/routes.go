@@ -30,6 +30,9 @@ type route struct {
 	// reserved for a large body, so that a caller without the permission cannot occupy that memory.
 	// The handler or a server still makes the final decision.
 	uploader aclRule
+	// hugeBody marks a route on which one body can take up the whole memory budget. Its uploader
+	// rule is checked even if that needs a request to another datacenter.
+	hugeBody bool
 	// kind sets the priority of the route's requests when the agent reaches its limit on
 	// connections or memory. Blocking queries are recognized automatically, and need no kind.
 	// fair.LockWatch applies only to requests that read a lock (see [call.readsLock]).
@@ -77,7 +80,7 @@ func routes() []route {
 func resources() []route {
 	return []route{
 		{pattern: "/v1/kv/*", kind: fair.LockWatch, uploader: writing(namedKey), body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, getKey}, {http.MethodPut, byState, putKey}, {http.MethodDelete, byState, deleteKey}}},
-		{pattern: "/v1/kv-batch/*", uploader: writing(someKeyBelow), body: inPutOrPost, verbs: []verb{{http.MethodGet, byHandler, readBatchLimits}, {http.MethodPut, byState, writeBatch}}},
+		{pattern: "/v1/kv-batch/*", uploader: writing(someKeyBelow), hugeBody: true, body: inPutOrPost, verbs: []verb{{http.MethodGet, byHandler, readBatchLimits}, {http.MethodPut, byState, writeBatch}}},
 		{pattern: "/v1/txn", uploader: anyToken, body: inPutOrPost, verbs: put(byState, transact)},
 
 		{pattern: "/v1/session/create", uploader: anyToken, body: inPutOrPost, verbs: put(byState, createSession)},

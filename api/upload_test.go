@@ -79,6 +79,7 @@ func TestUploadsAreAuthorizedFirst(t *testing.T) {
 	}{
 		{root, "/v1/kv/a", true}, {"", "/v1/kv/a", false}, {"", "/v1/traffic/web", false}, {"", "/v1/bridge/a", false},
 		{root, "/v1/kv-batch/a/", true}, {"", "/v1/kv-batch/a/", false},
+		{root, "/v1/kv-batch/a/?dc=dc2", true}, {"", "/v1/kv-batch/a/?dc=dc2", false}, {"unknown", "/v1/kv-batch/a/?dc=dc2", false},
 		{"", "/v1/txn", true}, {"unknown", "/v1/txn", false}, {"unknown", "/v1/agent/service/register", false},
 		{"unknown", "/v1/catalog/register", true}, // the token may be valid in a datacenter that the body names
 		{"unknown", "/v1/kv/a?dc=dc2", true},
