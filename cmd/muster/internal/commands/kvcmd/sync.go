@@ -159,12 +159,11 @@ func (r *kvSyncRunner) sync(dir, prefix string) (*plan, uint64, error) {
 // write reads the keys again to find out whether the batch was applied. It never repeats the batch.
 func (r *kvSyncRunner) write(agent *client.Client, batch client.KVBatch, p *plan) (uint64, error) {
 	index, err := agent.WriteKVBatch(context.Background(), batch)
-	if cli.IsDefiniteFailure(err) || index != 0 {
+	if err == nil || cli.IsDefiniteFailure(err) {
 		return index, err
 	}
-	// A leader of an early release does not report the index of a successful write.
 	stored, index, readErr := readStored(&r.connection, batch.Prefix)
-	if err == nil || (readErr == nil && p.isApplied(batch.Prefix, stored)) {
+	if readErr == nil && p.isApplied(batch.Prefix, stored) {
 		return index, nil
 	}
 	return 0, fmt.Errorf("either all changes take effect or none, but the outcome is unknown; it is safe to run the command again: %w", err)
