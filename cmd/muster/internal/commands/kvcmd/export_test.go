@@ -147,7 +147,7 @@ func TestKVImport(t *testing.T) {
 			runLine(test.stdin, clitest.ConnectTo(stub, 2, append([]string{"kv", "import"}, test.args...))...).Check(t, test.want)
 			var requested []string
 			for _, ask := range stub.Requests {
-				if ask.Line != "PUT /v1/kv-batch/" { // the stub has no batches, like an agent of 0.16
+				if ask.Line != "GET /v1/kv-batch/" { // the stub has no batches, like an agent of 0.16
 					requested = append(requested, ask.Line+" "+ask.Body)
 				}
 			}

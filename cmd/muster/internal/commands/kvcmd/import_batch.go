@@ -26,9 +26,10 @@ type importer struct {
 
 	pending      []client.KVBatchOp
 	pendingBytes int
-	// singly is set once the agent has rejected a batch.
-	singly  bool
-	written atomic.Int64
+	// probed is set once the importer has asked whether the agent supports batches. singly is set if
+	// the agent does not, or once the agent has rejected a batch.
+	probed, singly bool
+	written        atomic.Int64
 	// lastKey is the most recently written key.
 	lastKey string
 	// warning is the warning about the first imported key whose leading slash hides other keys from
@@ -53,12 +54,23 @@ func (m *importer) add(pair *api.KVPair) error {
 	return m.flush()
 }
 
-// flush writes the pending entries. If the agent rejects their batch, flush writes them one by one.
-// That works with an agent that has no batches, and otherwise stops at the entry that is at fault.
+// canBatch reports whether the importer should send a batch. Its first call finds that out with a
+// read. A proxy that does not know the path may respond with status 200 or 503, or close the
+// connection, and after a write, such a response would not show that nothing was written.
+func (m *importer) canBatch() bool {
+	if !m.probed {
+		limits, err := m.agent.KVBatchLimits(context.Background(), "")
+		m.probed, m.singly = true, err != nil || limits.MaxOperations < importBatchKeys
+	}
+	return !m.singly
+}
+
+// flush writes the pending entries. If the agent rejects their batch, flush writes them one by one,
+// and so stops at the entry that is at fault.
 func (m *importer) flush() error {
 	ops := m.pending
 	m.pending, m.pendingBytes = nil, 0
-	if len(ops) > 1 {
+	if len(ops) > 1 && m.canBatch() {
 		_, err := m.agent.WriteKVBatch(context.Background(), client.KVBatch{Ops: ops})
 		status, _ := errors.AsType[api.StatusError](err)
 		switch {

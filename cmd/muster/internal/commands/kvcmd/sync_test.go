@@ -209,6 +209,31 @@ func TestImportInBatches(t *testing.T) {
 	kvAt(a.HTTP, "import", `[{"Key":"k0","Value":null,"LockIndex":0}]`).Check(t, clitest.Want{Out: "Imported: k0\n"})
 }
 
+// A proxy that forwards only known paths can respond to a batch in any way.
+func TestImportThroughAProxyWithoutBatches(t *testing.T) {
+	a := agenttest.Start(t)
+	agent := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: a.HTTP})
+	agent.Transport = &http.Transport{DisableKeepAlives: true}
+	const hangUp = 0
+	for _, status := range []int{http.StatusOK, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusServiceUnavailable, hangUp} {
+		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case strings.HasPrefix(r.URL.Path, "/v1/kv/"):
+				agent.ServeHTTP(w, r)
+			case status == hangUp:
+				panic(http.ErrAbortHandler)
+			default:
+				http.Error(w, "{}", status)
+			}
+		}))
+		t.Cleanup(proxy.Close)
+		got := kvAt(proxy.URL, "import", fmt.Sprint("-prefix=", status), `[{"key":"a"},{"key":"b"}]`)
+		if keys := kvAt(a.HTTP, "get", "-keys", fmt.Sprint(status, "/")).Out; got.Code != 0 || keys != fmt.Sprintf("%d/a\n%[1]d/b\n", status) {
+			t.Errorf("status %d: the keys are %q after %+v", status, keys, got)
+		}
+	}
+}
+
 func TestDiffOfAPrefix(t *testing.T) {
 	a := agenttest.Start(t)
 	a.Put(t, "/v1/kv/p/same", "1")
