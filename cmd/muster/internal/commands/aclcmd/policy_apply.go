@@ -141,20 +141,22 @@ func (c *policyChange) compare(client *api.Client) error {
 func readPolicyFiles(args []string) ([]*policyChange, error) {
 	var changes []*policyChange
 	var errs []error
-	files := map[string]string{} // by the name of the policy
+	files := map[string]string{} // by the name of the policy in lower case, since the agent ignores case
 	for _, argument := range args {
 		paths, err := policyPaths(argument)
 		errs = append(errs, err)
 		for _, path := range paths {
 			policy, err := readPolicyFile(path)
-			switch {
-			case err != nil:
+			if err != nil {
 				errs = append(errs, fmt.Errorf("cannot apply %q: %w", path, cli.Cause(err)))
-			case files[policy.Name] == "":
-				files[policy.Name] = path
+				continue
+			}
+			switch name := strings.ToLower(policy.Name); {
+			case files[name] == "":
+				files[name] = path
 				changes = append(changes, &policyChange{Name: policy.Name, File: path, policy: policy})
-			case files[policy.Name] != path:
-				errs = append(errs, fmt.Errorf("both %q and %q define the policy %q", files[policy.Name], path, policy.Name))
+			case files[name] != path:
+				errs = append(errs, fmt.Errorf("both %q and %q define the policy %q", files[name], path, policy.Name))
 			}
 		}
 	}

@@ -41,6 +41,7 @@ func TestApplyPolicies(t *testing.T) {
 		{"x y.hcl", read, "invalid Name"},
 		{"x.txt", read, "must be named NAME.hcl"},
 		{"web.hcl", read, `define the policy "web"`},
+		{"Web.hcl", read, `define the policy "Web"`},
 		{"global-management.hcl", read, "built-in"},
 	} {
 		policy("apply", ".", clitest.WriteFile(t, c.name, c.rules)).Check(t, clitest.Want{Err: c.want, Code: 1})
