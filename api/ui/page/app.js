@@ -4,20 +4,20 @@ import { connection, remote, self, token } from './parts/agent.js';
 import { Main, State, watchConnection } from './parts/connection.js';
 import { html, render, useEffect, useState } from './parts/html.js';
 import { moment, useHeard, useLive } from './parts/live.js';
-import { Datacenters } from './views/datacenters.js';
+import { Datacenters } from './datacenters.js';
 import { Question, Results, keys } from './parts/parts.js';
 import { link, loginLink, useRoute } from './parts/route.js';
-import { Access } from './views/access.js';
+import { Access } from './access.js';
 import { User } from './parts/authors.js';
-import { Bridges } from './views/bridges.js';
-import { CacheNotices } from './views/cache.js';
-import { Nodes } from './views/nodes.js';
-import { NoHistory, Past } from './views/past.js';
-import { Queries } from './views/queries.js';
-import { Servers } from './views/servers.js';
-import { Services } from './views/services.js';
-import { Sessions } from './views/sessions.js';
-import { Stores } from './views/stores.js';
+import { Bridges } from './bridges.js';
+import { CacheNotices } from './cache.js';
+import { Nodes } from './nodes.js';
+import { NoHistory, Past } from './past.js';
+import { Queries } from './queries.js';
+import { Servers } from './servers.js';
+import { Services } from './services.js';
+import { Sessions } from './sessions.js';
+import { Stores } from './stores.js';
 
 const views = {
   services: ['Services', Services], nodes: ['Nodes', Nodes], keys: ['Keys', Stores], sessions: ['Sessions', Sessions],

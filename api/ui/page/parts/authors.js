@@ -1,7 +1,7 @@
 // Display names for ACL tokens: the user's own token, and the tokens with which changes were made.
 
 import { name as escape, read, token } from './agent.js';
-import { granted } from '../views/grants.js';
+import { granted } from '../grants.js';
 import { html } from './html.js';
 import { useRead } from './live.js';
 import { link } from './route.js';

@@ -1,12 +1,12 @@
 // Sessions and the keys that they hold.
 
-import { change } from '../parts/agent.js';
-import { html } from '../parts/html.js';
-import { useLive } from '../parts/live.js';
-import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, missing, none, useWork } from '../parts/parts.js';
-import { useDenied } from '../parts/rights.js';
-import { go, link, urlFilter } from '../parts/route.js';
-import { Since, count } from '../parts/words.js';
+import { change } from './parts/agent.js';
+import { html } from './parts/html.js';
+import { useLive } from './parts/live.js';
+import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, missing, none, useWork } from './parts/parts.js';
+import { useDenied } from './parts/rights.js';
+import { go, link, urlFilter } from './parts/route.js';
+import { Since, count } from './parts/words.js';
 
 export function Sessions({ name }) {
   const [search, find] = urlFilter();

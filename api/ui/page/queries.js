@@ -1,10 +1,10 @@
 // The prepared queries, read-only. A query's stored token is never displayed.
 
-import { html } from '../parts/html.js';
-import { useLive } from '../parts/live.js';
-import { Facts, Head, Problem, Rows, Search, Split, byName, codes, matches, missing, none, pairs } from '../parts/parts.js';
-import { link, urlFilter } from '../parts/route.js';
-import { count } from '../parts/words.js';
+import { html } from './parts/html.js';
+import { useLive } from './parts/live.js';
+import { Facts, Head, Problem, Rows, Search, Split, byName, codes, matches, missing, none, pairs } from './parts/parts.js';
+import { link, urlFilter } from './parts/route.js';
+import { count } from './parts/words.js';
 
 export function Queries({ name }) {
   const [search, find] = urlFilter();

@@ -1,10 +1,10 @@
 // The cause and duration of an instance's failure, shown in its row.
 
-import { name as escape } from '../parts/agent.js';
-import { byStatus, checkStatus, statusPhrase } from '../parts/health.js';
-import { html, useMemo } from '../parts/html.js';
-import { moment, usePaced, useRead } from '../parts/live.js';
-import { Since, count, short } from '../parts/words.js';
+import { name as escape } from './parts/agent.js';
+import { byStatus, checkStatus, statusPhrase } from './parts/health.js';
+import { html, useMemo } from './parts/html.js';
+import { moment, usePaced, useRead } from './parts/live.js';
+import { Since, count, short } from './parts/words.js';
 
 const explainedPerSecond = 500; // instances per second; one /v1/catalog/why response covers all instances of a service
 

@@ -1,12 +1,12 @@
 // The servers view: leader, replication lag and failure tolerance.
 
-import { connection, remote } from '../parts/agent.js';
-import { useDoubt } from '../parts/connection.js';
-import { html } from '../parts/html.js';
-import { useHeard, usePolled } from '../parts/live.js';
-import { Facts, Problem, Status, byName } from '../parts/parts.js';
-import { link } from '../parts/route.js';
-import { Since, bytes, count, span } from '../parts/words.js';
+import { connection, remote } from './parts/agent.js';
+import { useDoubt } from './parts/connection.js';
+import { html } from './parts/html.js';
+import { useHeard, usePolled } from './parts/live.js';
+import { Facts, Problem, Status, byName } from './parts/parts.js';
+import { link } from './parts/route.js';
+import { Since, bytes, count, span } from './parts/words.js';
 
 // tolerance describes how many more servers can fail.
 export function tolerance(servers, voters) {

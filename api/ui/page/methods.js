@@ -1,10 +1,10 @@
 // An auth method and its binding rules, read-only.
 
-import { name as escape } from '../parts/agent.js';
-import { html } from '../parts/html.js';
-import { useLive, useRead } from '../parts/live.js';
-import { Facts, Head, Problem, codes, pairs } from '../parts/parts.js';
-import { count } from '../parts/words.js';
+import { name as escape } from './parts/agent.js';
+import { html } from './parts/html.js';
+import { useLive, useRead } from './parts/live.js';
+import { Facts, Head, Problem, codes, pairs } from './parts/parts.js';
+import { count } from './parts/words.js';
 
 const withoutUser = (url) => codes(url?.replace(/\/\/[^/]*@/, '//'));
 

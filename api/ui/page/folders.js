@@ -1,12 +1,12 @@
 // A folder of the KV store, which is a prefix that ends with a slash.
 
-import { report } from '../parts/agent.js';
-import { html } from '../parts/html.js';
-import { deleteEntries, keyPath, readFolder } from '../parts/kv.js';
-import { useRead } from '../parts/live.js';
-import { Cards, Problem, confirm } from '../parts/parts.js';
-import { go, link } from '../parts/route.js';
-import { count } from '../parts/words.js';
+import { report } from './parts/agent.js';
+import { html } from './parts/html.js';
+import { deleteEntries, keyPath, readFolder } from './parts/kv.js';
+import { useRead } from './parts/live.js';
+import { Cards, Problem, confirm } from './parts/parts.js';
+import { go, link } from './parts/route.js';
+import { count } from './parts/words.js';
 
 const shownLocks = 10;
 

@@ -1,19 +1,19 @@
 // The KV tree and editor. All writes use check-and-set.
 
-import { change, read } from '../parts/agent.js';
-import { ChangedLines, Conflict } from '../parts/conflict.js';
-import { useDraft, useDrafts } from '../parts/drafts.js';
+import { change, read } from './parts/agent.js';
+import { ChangedLines, Conflict } from './parts/conflict.js';
+import { useDraft, useDrafts } from './parts/drafts.js';
 import { FolderKeys, deleteFolder } from './folders.js';
-import { html, useEffect, useMemo, useRef, useState } from '../parts/html.js';
-import { keyPath, replaceValue } from '../parts/kv.js';
-import { asOf, moment, useLive, useRead } from '../parts/live.js';
+import { html, useEffect, useMemo, useRef, useState } from './parts/html.js';
+import { keyPath, replaceValue } from './parts/kv.js';
+import { asOf, moment, useLive, useRead } from './parts/live.js';
 import { History } from './past.js';
-import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, none, useWork } from '../parts/parts.js';
-import { useDenied } from '../parts/rights.js';
-import { go, link, urlFilter } from '../parts/route.js';
-import { Source, SourceEditor } from '../parts/source.js';
-import { asText, dump, fromBase64, jsonWarning, lineEnd, yamlWarning } from '../parts/value.js';
-import { bytes as size, count, useNow } from '../parts/words.js';
+import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, none, useWork } from './parts/parts.js';
+import { useDenied } from './parts/rights.js';
+import { go, link, urlFilter } from './parts/route.js';
+import { Source, SourceEditor } from './parts/source.js';
+import { asText, dump, fromBase64, jsonWarning, lineEnd, yamlWarning } from './parts/value.js';
+import { bytes as size, count, useNow } from './parts/words.js';
 
 const shownText = 64 << 10;
 const shownBytes = 512;

@@ -2,15 +2,15 @@
 // status" prints, followed by the other findings of "muster doctor". The agent decides the verdict,
 // and selects, groups and orders the findings.
 
-import { connection } from '../parts/agent.js';
-import { useDoubt } from '../parts/connection.js';
+import { connection } from './parts/agent.js';
+import { useDoubt } from './parts/connection.js';
 import { Finding, Findings, Notes, causesOf, useDoctor } from './doctor.js';
-import { html } from '../parts/html.js';
-import { moment, useHeard, useLive, useRead } from '../parts/live.js';
-import { Cards, Links, Problem, Status, none } from '../parts/parts.js';
-import { link } from '../parts/route.js';
+import { html } from './parts/html.js';
+import { moment, useHeard, useLive, useRead } from './parts/live.js';
+import { Cards, Links, Problem, Status, none } from './parts/parts.js';
+import { link } from './parts/route.js';
 import { tolerance } from './servers.js';
-import { Since, When, capital, count, serviceLabel } from '../parts/words.js';
+import { Since, When, capital, count, serviceLabel } from './parts/words.js';
 
 const shownChanges = 8;
 

@@ -1,13 +1,13 @@
 // A read-only browser for the keys and leases of the etcd store.
 
-import { name as escape } from '../parts/agent.js';
-import { html } from '../parts/html.js';
+import { name as escape } from './parts/agent.js';
+import { html } from './parts/html.js';
 import { StoredValue } from './keys.js';
-import { useLive, usePolled } from '../parts/live.js';
-import { Table, usePages } from '../parts/paging.js';
-import { Facts, Head, Problem, Rows, Search, Split } from '../parts/parts.js';
-import { link, urlFilter } from '../parts/route.js';
-import { bytes, span } from '../parts/words.js';
+import { useLive, usePolled } from './parts/live.js';
+import { Table, usePages } from './parts/paging.js';
+import { Facts, Head, Problem, Rows, Search, Split } from './parts/parts.js';
+import { link, urlFilter } from './parts/route.js';
+import { bytes, span } from './parts/words.js';
 
 const store = { store: 'etcd' };
 

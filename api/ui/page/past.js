@@ -1,14 +1,14 @@
 // The point-in-time selector and the key history.
 
-import { read } from '../parts/agent.js';
-import { ChangedLines } from '../parts/conflict.js';
-import { html, useEffect, useRef, useState } from '../parts/html.js';
-import { keyPath, replaceValue } from '../parts/kv.js';
-import { moment, purgeCheck, show, useHeard, useRead } from '../parts/live.js';
-import { Problem, confirm, useWork } from '../parts/parts.js';
-import { asText, fromBase64, jsonWarning } from '../parts/value.js';
-import { When, span, stamp, useNow } from '../parts/words.js';
-import { Author } from '../parts/authors.js';
+import { read } from './parts/agent.js';
+import { ChangedLines } from './parts/conflict.js';
+import { html, useEffect, useRef, useState } from './parts/html.js';
+import { keyPath, replaceValue } from './parts/kv.js';
+import { moment, purgeCheck, show, useHeard, useRead } from './parts/live.js';
+import { Problem, confirm, useWork } from './parts/parts.js';
+import { asText, fromBase64, jsonWarning } from './parts/value.js';
+import { When, span, stamp, useNow } from './parts/words.js';
+import { Author } from './parts/authors.js';
 
 const dragPause = 150; // milliseconds for which the slider must rest; browsers limit changes of the URL
 

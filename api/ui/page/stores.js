@@ -1,13 +1,13 @@
 // The Keys view: a selector for the stores in use, and the browser of the selected one.
 
-import { token } from '../parts/agent.js';
+import { token } from './parts/agent.js';
 import { Etcd } from './etcd.js';
-import { html } from '../parts/html.js';
+import { html } from './parts/html.js';
 import { Keys } from './keys.js';
-import { moment, useHeard, useRead } from '../parts/live.js';
+import { moment, useHeard, useRead } from './parts/live.js';
 import { NoHistory } from './past.js';
-import { Choice } from '../parts/parts.js';
-import { go, link } from '../parts/route.js';
+import { Choice } from './parts/parts.js';
+import { go, link } from './parts/route.js';
 import { ZooKeeper } from './zookeeper.js';
 
 // useOffered reports whether to offer the etcd or ZooKeeper store in the selector. A store is

@@ -1,11 +1,11 @@
 // The clients of a service, as "muster consumers" lists them.
 
-import { name as escape } from '../parts/agent.js';
-import { html, useState } from '../parts/html.js';
-import { moment, useHeard, useRead } from '../parts/live.js';
-import { Cards, Problem } from '../parts/parts.js';
-import { link } from '../parts/route.js';
-import { count, span } from '../parts/words.js';
+import { name as escape } from './parts/agent.js';
+import { html, useState } from './parts/html.js';
+import { moment, useHeard, useRead } from './parts/live.js';
+import { Cards, Problem } from './parts/parts.js';
+import { link } from './parts/route.js';
+import { count, span } from './parts/words.js';
 
 const shownAtOnce = 100;
 

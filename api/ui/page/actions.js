@@ -1,10 +1,10 @@
 // Actions on instances and nodes. Each asks for confirmation first.
 
-import { change, name as escape, remote } from '../parts/agent.js';
+import { change, name as escape, remote } from './parts/agent.js';
 import { DrainNode } from './drains.js';
-import { html } from '../parts/html.js';
-import { Problem, confirm, useWork } from '../parts/parts.js';
-import { useDenied } from '../parts/rights.js';
+import { html } from './parts/html.js';
+import { Problem, confirm, useWork } from './parts/parts.js';
+import { useDenied } from './parts/rights.js';
 
 const maintenance = '_service_maintenance:';
 

@@ -1,15 +1,15 @@
 // The ACLs view: login, permission checks, and the lists of tokens, policies, roles and auth methods.
 
-import { read, remote, send, token } from '../parts/agent.js';
-import { switchToken } from '../parts/drafts.js';
+import { read, remote, send, token } from './parts/agent.js';
+import { switchToken } from './parts/drafts.js';
 import { Form, Grant, granted, kinds } from './grants.js';
-import { html, useState } from '../parts/html.js';
-import { useLive, useRead } from '../parts/live.js';
+import { html, useState } from './parts/html.js';
+import { useLive, useRead } from './parts/live.js';
 import { Method } from './methods.js';
-import { Choice, Problem, Rows, Search, Split, Status, matches, useWork } from '../parts/parts.js';
-import { useDenied } from '../parts/rights.js';
-import { go, link, urlFilter } from '../parts/route.js';
-import { When } from '../parts/words.js';
+import { Choice, Problem, Rows, Search, Split, Status, matches, useWork } from './parts/parts.js';
+import { useDenied } from './parts/rights.js';
+import { go, link, urlFilter } from './parts/route.js';
+import { When } from './parts/words.js';
 
 const resources = ['key', 'etcd_key', 'znode', 'service', 'node', 'session', 'query', 'event', 'agent', 'operator', 'keyring', 'acl'];
 const nameless = ['operator', 'keyring', 'acl'];

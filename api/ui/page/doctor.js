@@ -1,11 +1,11 @@
 // The findings of "muster doctor".
 
-import { read } from '../parts/agent.js';
-import { useDoubt } from '../parts/connection.js';
-import { html, useEffect, useState } from '../parts/html.js';
-import { moment, useHeard, useRead } from '../parts/live.js';
-import { Cards, Links, Problem, Status } from '../parts/parts.js';
-import { count } from '../parts/words.js';
+import { read } from './parts/agent.js';
+import { useDoubt } from './parts/connection.js';
+import { html, useEffect, useState } from './parts/html.js';
+import { moment, useHeard, useRead } from './parts/live.js';
+import { Cards, Links, Problem, Status } from './parts/parts.js';
+import { count } from './parts/words.js';
 
 // interval returns the milliseconds between requests for the doctor's report. Servers reuse a
 // recent report for all callers, and say in shared when it may change.

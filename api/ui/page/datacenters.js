@@ -1,9 +1,9 @@
 // The datacenter selector. Switching reloads the page, so no data or draft carries over.
 
-import { remote } from '../parts/agent.js';
-import { html, useEffect } from '../parts/html.js';
-import { usePolled } from '../parts/live.js';
-import { link, parse } from '../parts/route.js';
+import { remote } from './parts/agent.js';
+import { html, useEffect } from './parts/html.js';
+import { usePolled } from './parts/live.js';
+import { link, parse } from './parts/route.js';
 
 export function Datacenters({ view }) {
   const names = usePolled('/v1/catalog/datacenters', 30_000).value || [];

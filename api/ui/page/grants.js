@@ -1,15 +1,15 @@
 // The detail view and the edit form for a token, policy or role.
 
-import { change, name as escape, read } from '../parts/agent.js';
-import { Conflict, merge } from '../parts/conflict.js';
-import { useDraft, useDrafts } from '../parts/drafts.js';
-import { html, useState } from '../parts/html.js';
-import { Identities, withIdentities } from '../parts/identities.js';
-import { useRead } from '../parts/live.js';
-import { Facts, Head, Problem, confirm, useWork } from '../parts/parts.js';
-import { useDenied } from '../parts/rights.js';
-import { go, link } from '../parts/route.js';
-import { stamp } from '../parts/words.js';
+import { change, name as escape, read } from './parts/agent.js';
+import { Conflict, merge } from './parts/conflict.js';
+import { useDraft, useDrafts } from './parts/drafts.js';
+import { html, useState } from './parts/html.js';
+import { Identities, withIdentities } from './parts/identities.js';
+import { useRead } from './parts/live.js';
+import { Facts, Head, Problem, confirm, useWork } from './parts/parts.js';
+import { useDenied } from './parts/rights.js';
+import { go, link } from './parts/route.js';
+import { stamp } from './parts/words.js';
 
 export const kinds = { tokens: 'token', policies: 'policy', roles: 'role' };
 

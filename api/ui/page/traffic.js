@@ -1,13 +1,13 @@
 // Weights and shares of instances, and the editor for a service's traffic policy.
 
-import { Conflict } from '../parts/conflict.js';
-import { useDraft, useDrafts } from '../parts/drafts.js';
-import { html, useState } from '../parts/html.js';
-import { moment, useLive, usePaced, useRead } from '../parts/live.js';
-import { Problem, useWork } from '../parts/parts.js';
-import { Effect, percentage, policyPath, preview, save } from '../parts/preview.js';
-import { useDenied } from '../parts/rights.js';
-import { count } from '../parts/words.js';
+import { Conflict } from './parts/conflict.js';
+import { useDraft, useDrafts } from './parts/drafts.js';
+import { html, useState } from './parts/html.js';
+import { moment, useLive, usePaced, useRead } from './parts/live.js';
+import { Problem, useWork } from './parts/parts.js';
+import { Effect, percentage, policyPath, preview, save } from './parts/preview.js';
+import { useDenied } from './parts/rights.js';
+import { count } from './parts/words.js';
 
 const selectors = [['Tag', 'Tag'], ['Node', 'Node'], ['ServiceID', 'Instance ID']];
 

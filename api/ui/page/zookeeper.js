@@ -1,13 +1,13 @@
 // A read-only browser for the znodes and sessions of the ZooKeeper store.
 
-import { name as escape } from '../parts/agent.js';
-import { html } from '../parts/html.js';
+import { name as escape } from './parts/agent.js';
+import { html } from './parts/html.js';
 import { StoredValue } from './keys.js';
-import { useLive, usePolled } from '../parts/live.js';
-import { Table, usePages } from '../parts/paging.js';
-import { Facts, Head, Problem, Rows, Search, Split, matches } from '../parts/parts.js';
-import { link, urlFilter } from '../parts/route.js';
-import { When, bytes, count, span, stamp } from '../parts/words.js';
+import { useLive, usePolled } from './parts/live.js';
+import { Table, usePages } from './parts/paging.js';
+import { Facts, Head, Problem, Rows, Search, Split, matches } from './parts/parts.js';
+import { link, urlFilter } from './parts/route.js';
+import { When, bytes, count, span, stamp } from './parts/words.js';
 
 // A filter applies to the children of one znode. Links between those children use sibling, which
 // keeps the filter, and all other links use store, which clears it.

@@ -1,10 +1,10 @@
 // The bridges and their state. The API returns no credentials of a bridge.
 
-import { html } from '../parts/html.js';
-import { useLive } from '../parts/live.js';
-import { Facts, Head, Problem, Rows, Search, Split, Status, byName, matches } from '../parts/parts.js';
-import { link, urlFilter } from '../parts/route.js';
-import { count } from '../parts/words.js';
+import { html } from './parts/html.js';
+import { useLive } from './parts/live.js';
+import { Facts, Head, Problem, Rows, Search, Split, Status, byName, matches } from './parts/parts.js';
+import { link, urlFilter } from './parts/route.js';
+import { count } from './parts/words.js';
 
 const statusOf = (b) => (b.Frozen ? 'critical' : b.SkippedCount ? 'warning' : 'passing');
 

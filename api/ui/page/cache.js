@@ -1,9 +1,9 @@
 // Notices that the connected agent answers discovery queries from stale cache entries, or keeps
 // serving ("holds") instances that the servers have lost.
 
-import { html } from '../parts/html.js';
-import { usePolled } from '../parts/live.js';
-import { When, count, short, span } from '../parts/words.js';
+import { html } from './parts/html.js';
+import { usePolled } from './parts/live.js';
+import { When, count, short, span } from './parts/words.js';
 
 const mostNames = 5;
 

@@ -1,9 +1,9 @@
 // The DNS names of a service.
 
-import { read, remote, self } from '../parts/agent.js';
-import { html, useEffect, useRef, useState } from '../parts/html.js';
-import { useRead } from '../parts/live.js';
-import { Facts } from '../parts/parts.js';
+import { read, remote, self } from './parts/agent.js';
+import { html, useEffect, useRef, useState } from './parts/html.js';
+import { useRead } from './parts/live.js';
+import { Facts } from './parts/parts.js';
 
 const probe = 'any-service';
 
