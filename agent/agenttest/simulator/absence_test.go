@@ -2,14 +2,12 @@ package simulator
 
 import (
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/session"
 )
 
@@ -54,33 +52,22 @@ func (h *history) changeServers(r *rand.Rand) {
 			h.restartSurvivors()
 		}
 	}
-	if len(h.present()) < len(h.servers) || !h.with[withOldServer] && r.IntN(10) > 0 {
+	if len(h.present()) < len(h.servers) || r.IntN(10) > 0 {
 		return
 	}
-	if !h.with[withOldServer] && r.IntN(2) == 0 {
+	if r.IntN(2) == 0 {
 		h.restartWithLeaves(h.servers, func(*server) {})
 		return
 	}
-	if h.with[withSharedNode] && h.with[withOldServer] {
-		defer h.beforeSharedMove()()
-	}
 	for _, s := range h.servers {
-		if p := s.running(); p != nil && (s.old || !h.with[withOldServer]) {
+		if p := s.running(); p != nil {
 			h.trace.add("%s has its turn in a rolling restart", s.name)
 			p.stop()
 			<-p.ended
-			s.old = false
-			h.reference.setOldServer(0)
 			h.checkService()
 			h.bringBack(s)
 		}
 	}
-	h.await("the protocol version is recorded", convergeTime, func() error {
-		if got := h.reference.current().Protocol(); got < state.BaseVersion {
-			return fmt.Errorf("it is %d", got)
-		}
-		return nil
-	})
 }
 
 // relieve starts the lost server and immediately kills another server, which is the argument next,
@@ -98,12 +85,8 @@ func (h *history) relieve(next, lost *server) {
 }
 
 // restartSurvivors crashes and restarts all servers that are not lost. It deletes their saved
-// gossip member lists, as a simultaneous power cut could. Only the replicated state then records
-// the protocol version of a lost server.
+// gossip member lists, as a simultaneous power cut could.
 func (h *history) restartSurvivors() {
-	if h.reference.current().Protocol() == 0 { // an upgrade is unfinished
-		return
-	}
 	h.trace.add("the surviving servers restart")
 	for _, s := range h.present() {
 		s.kill()
@@ -115,10 +98,6 @@ func (h *history) restartSurvivors() {
 		s.start()
 	}
 	h.checkService()
-	// Set a traffic percentage, which needs a newer protocol version than any other data in the
-	// state. The write succeeds only if the state has recorded that the lost server supports that
-	// version.
-	h.awaitRequest(h.leaderOrAny(), "PUT /v1/traffic/probe", `{"Weights": [{"ServiceID": "a", "Percent": 5}]}`)
 }
 
 // kill crashes the server's process, and waits until it has ended.

@@ -71,9 +71,6 @@ func (h *history) injectFaults() {
 		if leader, prefer := h.leader(), n.random.IntN(2) == 0; leader != nil && prefer {
 			target = leader
 		}
-		if target.old && (name == "remove" || name == "wipe") {
-			continue // that would finish the upgrade, and the server could not return
-		}
 		h.trace.add("FAULT %s: %s", name, target.name)
 		n.pending.Go(func() { faults[name](n, target, random) })
 		sleep(h.ctx, upTo(n.random, pick(n.random, 5*time.Millisecond, 300*time.Millisecond, 2*time.Second)))

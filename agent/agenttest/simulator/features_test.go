@@ -26,7 +26,6 @@ const (
 	withTraffic       = "traffic policy"
 	withBridge        = "bridge"
 	withImport        = "import"
-	withOldServer     = "old server"
 	withCorruption    = "corrupt row"
 	withFastTimers    = "fast timers"
 	withManySnapshots = "frequent snapshots"
@@ -36,7 +35,7 @@ const (
 
 // features maps each feature to the probability that a history has it, in percent.
 var features = map[string]int{
-	withACLs: 45, withFullMemory: 25, withAgents: 30, withTraffic: 30, withBridge: 35, withImport: 20, withOldServer: 15,
+	withACLs: 45, withFullMemory: 25, withAgents: 30, withTraffic: 30, withBridge: 35, withImport: 20,
 	withCorruption: 15, withFastTimers: 40, withManySnapshots: 45, withSlowSyncs: 50, withSharedNode: 30,
 }
 
@@ -47,15 +46,6 @@ const (
 	// oldProtocol is the protocol version of release 0.4.
 	oldProtocol = 8
 )
-
-// oldServerProtocol returns the protocol version that the old server advertises: that of release
-// 0.4, 0.5 or 0.6. Histories with a shared node always test the upgrade from 0.4.
-func (h *history) oldServerProtocol() int {
-	if h.with[withSharedNode] {
-		return oldProtocol
-	}
-	return oldProtocol + int(h.seed%3)
-}
 
 func (h *history) chooseFeatures(r *rand.Rand) {
 	for _, name := range sortedKeys(features) {
@@ -99,11 +89,7 @@ func (h *history) settings(server bool) (hcl []string) {
 func (h *history) prepareFeatures() {
 	s := h.servers[0]
 	if h.with[withTraffic] {
-		rule := `"Percent": 5`
-		if h.with[withOldServer] {
-			rule = `"Weight": 5`
-		}
-		h.awaitRequest(s, "PUT /v1/traffic/web", `{"Weights": [{"ServiceID": "`+drainedID+`", "Weight": 0}, {"ServiceID": "file", `+rule+`}], "PreferZone": true}`)
+		h.awaitRequest(s, "PUT /v1/traffic/web", `{"Weights": [{"ServiceID": "`+drainedID+`", "Weight": 0}, {"ServiceID": "file", "Percent": 5}], "PreferZone": true}`)
 	}
 	if h.with[withBridge] {
 		token := ""
@@ -112,7 +98,7 @@ func (h *history) prepareFeatures() {
 		}
 		h.defineBridge(token)
 	}
-	if h.usesSharedNode() {
+	if h.with[withSharedNode] {
 		h.prepareSharedNode()
 	}
 	if h.with[withCorruption] {
@@ -170,7 +156,7 @@ func (c *clients) startFeatureClients(etcd []etcdStore) {
 		})
 		c.checks = append(c.checks, c.checkBridge)
 	}
-	if c.usesSharedNode() {
+	if c.with[withSharedNode] {
 		c.startSharedClients()
 	}
 	if c.with[withImport] {

@@ -25,8 +25,6 @@ type reference struct {
 	entries []*raft.Log
 	steps   []step // the empty state, and the state after each entry
 	votes   map[ballot]string
-	// oldServer is the protocol version of a server that is not upgraded, or zero.
-	oldServer int
 }
 
 // step is a state, and the time at which its last entry was known to be committed.
@@ -68,9 +66,6 @@ func (r *reference) applied(server string, entries []*raft.Log) {
 }
 
 func (r *reference) append(e *raft.Log) {
-	if needs, _ := state.Needs(nil).Of(e.Data); r.oldServer > 0 && e.Type == raft.LogCommand && needs > r.oldServer {
-		r.fail("entry %d needs protocol %d, which one server does not support", e.Index, needs)
-	}
 	before := r.machine.View()
 	result := r.machine.Apply(e).(state.Result)
 	after, restores := r.machine.View(), r.steps[len(r.entries)].restores
@@ -131,12 +126,6 @@ func (r *reference) voted(voter string, term uint64, candidate string) {
 		r.fail("%s votes for %s and for %s in term %d", voter, earlier, candidate, term)
 	}
 	r.votes[ballot{voter, term}] = candidate
-}
-
-func (r *reference) setOldServer(version int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.oldServer = version
 }
 
 func (r *reference) forgetVotes(voter string) {

@@ -160,7 +160,7 @@ func (s *server) start() {
 	s.h.trace.add("%s starts with multiplier %d", s.name, s.multiplier)
 	protocol := 0
 	if s.old {
-		protocol = s.h.oldServerProtocol()
+		protocol = oldProtocol
 	}
 	dialCheck := p.host.Dial
 	if s.dialCheck != nil {

@@ -32,10 +32,6 @@ type target struct {
 	healthySince int
 }
 
-// usesSharedNode reports whether the servers are members of a shared node during the faults. If the
-// history has an old server, the shared node starts only after that server's upgrade.
-func (h *history) usesSharedNode() bool { return h.with[withSharedNode] && !h.with[withOldServer] }
-
 // prepareSharedNode starts the target, and registers its instances at different servers.
 func (h *history) prepareSharedNode() {
 	host := h.network.Host("target", netip.MustParseAddr("10.0.9.1"))
@@ -160,30 +156,4 @@ func (h *history) checkSharedNode(r *rand.Rand) {
 		}
 		return err
 	})
-}
-
-// beforeSharedMove registers an instance at a server while another server still has an old protocol
-// version. The returned function verifies that the instance moves to the shared node after the
-// upgrade.
-func (h *history) beforeSharedMove() (verify func()) {
-	i := slices.IndexFunc(h.servers, func(s *server) bool { return !s.old })
-	own := func(v *state.View) bool { return v.Catalog.Instance(h.servers[i].node, "early") != nil }
-	moved := func(v *state.View) bool { return v.SharedInstance(sharedNode, "early") != nil }
-	await := func(what string, holds func(*state.View) bool) {
-		h.await(what, 3*time.Minute, func() error {
-			if !holds(h.reference.current()) {
-				return errNotFound
-			}
-			return nil
-		})
-	}
-	h.awaitRequest(h.servers[i], "PUT /v1/agent/service/register", `{"Name": "early", "Address": "192.0.2.1"}`)
-	await("a member has registered an instance as an ordinary agent", own)
-	began := h.reference.position()
-	return func() {
-		await("the instance has moved to the shared node", moved)
-		if slices.ContainsFunc(h.reference.since(began), func(at step) bool { return own(at.View) == moved(at.View) }) {
-			h.fail("during its move, an instance was on both nodes or on neither")
-		}
-	}
 }

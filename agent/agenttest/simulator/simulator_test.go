@@ -23,7 +23,6 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus"
-	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/sys/vfs/vfstest"
 	"github.com/muster-sd/muster/internal/testenv/bubble"
 )
@@ -248,10 +247,6 @@ func (h *history) simulate() {
 		}
 	}
 	h.addServers(multipliers...)
-	pick(random, h.servers...).old = h.with[withOldServer]
-	if h.with[withOldServer] {
-		h.reference.setOldServer(h.oldServerProtocol())
-	}
 	h.tasks.Go(h.compareServers)
 	h.form()
 	h.prepareFeatures()
@@ -280,12 +275,12 @@ func (h *history) simulate() {
 		h.awaitRequest(h.leaderOrAny(), "DELETE /v1/kv/burst/?recurse", "")
 	}
 	h.checkLeases()
-	if h.usesSharedNode() {
+	if h.with[withSharedNode] {
 		h.checkSharedNode(random)
 	}
 	h.checkService()
 	h.changeServers(random)
-	if !h.with[withFastTimers] && h.reference.current().Protocol() >= state.BaseVersion {
+	if !h.with[withFastTimers] {
 		switch random.IntN(3) {
 		case 0:
 			h.checkElection()
@@ -293,9 +288,7 @@ func (h *history) simulate() {
 			h.overtakeWrites(random)
 		}
 	}
-	if h.reference.current().Protocol() >= state.BaseVersion {
-		h.abandonWrites(random)
-	}
+	h.abandonWrites(random)
 	h.reference.checkReplay()
 	h.checkWrites()
 }

@@ -45,7 +45,6 @@ var rarePaths = map[string]string{
 	"ACLs":               "FEATURE " + withACLs,
 	"traffic policy":     "FEATURE " + withTraffic,
 	"bridge":             "FEATURE " + withBridge,
-	"old server":         "FEATURE " + withOldServer,
 	"refusal for memory": "refusing writes that add data",
 	"bad news":           "bad news has reached DNS",
 	"bad news when full": "bad news meets full servers",

@@ -98,8 +98,12 @@ func (r *recoveries) expectRefusalDiagnosis(at *server, reason string) {
 			return err
 		}
 		for i, f := range d.Findings {
+			// A client agent that has met only another of these servers is no refuser of this one.
 			misleads := slices.Contains([]string{"cannot-join", "gossip-link", "no-report", "no-server", "node-failed"}, f.Kind) &&
-				(strings.HasPrefix(f.Node, "c") || strings.Contains(f.Summary, " c1") || strings.Contains(f.Summary, " c2"))
+				slices.ContainsFunc([]string{"c1", "c2"}, func(name string) bool {
+					isRefuser := name == at.name || strings.Contains(d.Findings[0].Summary, " "+name)
+					return isRefuser && (f.Node == name || strings.Contains(f.Summary, " "+name))
+				})
 			if misleads || (i == 0) != (f.Kind == "server-refused") {
 				return errors.New(got.body)
 			}

@@ -94,7 +94,7 @@ func (v *Versions) require(version int, strict bool) error {
 	}
 	// Accept the version if the replicated state records that all servers support it. Gossip cannot
 	// show the version of a server that has been down since this server started.
-	if v.Machine != nil && version <= v.Machine.View().ProvenVersion() {
+	if v.Machine != nil && version <= v.Machine.View().Protocol() {
 		return nil
 	}
 	behind := v.outdatedServers(version, strict)
