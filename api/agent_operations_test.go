@@ -176,7 +176,7 @@ func TestReloadTellsWhatItLedTo(t *testing.T) {
 func TestMetrics(t *testing.T) {
 	m := newMocks()
 	m.measure.metrics = func() apitype.Metrics {
-		return apitype.Metrics{Timestamp: "now", Gauges: []apitype.Gauge{{"consul.n.x", 1.5, map[string]string{}}}, Points: []apitype.Point{},
+		return apitype.Metrics{Timestamp: "now", Gauges: []apitype.Gauge{{Name: "consul.n.x", Value: 1.5, Labels: map[string]string{}}}, Points: []apitype.Point{},
 			Counters: []apitype.Sample{{Name: "c", Count: 1, Rate: 0.1, Sum: 1, Min: 1, Max: 1, Mean: 1, Labels: map[string]string{"a": "b"}}}, Samples: []apitype.Sample{}}
 	}
 	const shown = `{"Timestamp":"now","Gauges":[{"Name":"consul.n.x","Value":1.5,"Labels":{}}],"Points":[],` +

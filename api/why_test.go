@@ -50,13 +50,13 @@ func TestCatalogWhy(t *testing.T) {
 		Instances: []*apitype.InstanceReasons{{
 			Node: "n2", NodeID: "id", NodeAddress: "10.0.0.2", ServiceID: "web-1", Service: "web", Address: "10.0.0.2", Port: 80, Tags: []string{},
 			Weights: catalog.Weights{Passing: 1, Warning: 1},
-			DNS:     apitype.DNSVerdict{Default: apitype.Verdict{true, 1, []string{}}, Configured: apitype.Verdict{true, 1, []string{}}},
-			Passing: apitype.Verdict{false, 0, []string{"up"}},
+			DNS:     apitype.DNSVerdict{Default: apitype.Verdict{Answered: true, Weight: 1, Checks: []string{}}, Configured: apitype.Verdict{Answered: true, Weight: 1, Checks: []string{}}},
+			Passing: apitype.Verdict{Answered: false, Weight: 0, Checks: []string{"up"}},
 			Checks: []*apitype.CheckReasons{{CheckID: "up", Scope: "service", Status: "warning", ReportedBy: "n2",
 				Turned:  apitype.StepReasons{Index: 9, Time: &at, Origin: &apitype.ChangeOrigin{Node: "n2", Endpoint: "anti-entropy"}},
 				Written: apitype.StepReasons{Unknown: reach.Text}}},
 			Registered: apitype.StepReasons{Index: 3, Unknown: reach.Text}, Written: apitype.StepReasons{Index: 3, Unknown: reach.Text},
-			Removal: []apitype.Removal{{Text: "never"}}, Changes: []*apitype.ChangeReasons{{Index: 9, Time: at, Kind: "check turned", CheckID: "up", Fields: []apitype.FieldReasons{{"Status", "passing", "warning"}}}},
+			Removal: []apitype.Removal{{Text: "never"}}, Changes: []*apitype.ChangeReasons{{Index: 9, Time: at, Kind: "check turned", CheckID: "up", Fields: []apitype.FieldReasons{{Field: "Status", Before: "passing", After: "warning"}}}},
 		}},
 		Removed: []*apitype.RemovedReasons{},
 	}
