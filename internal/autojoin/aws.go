@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials"
@@ -47,6 +48,9 @@ func openAWSAccount(ctx context.Context, s settings, client *http.Client) (*awsA
 	}
 	// The provider for ECS and EKS ignores the general client, and needs its own option.
 	options = append(options, config.WithHTTPClient(sender), config.WithEndpointCredentialOptions(func(o *endpointcreds.Options) { o.HTTPClient = sender }))
+	// With the default of three attempts, the library's random pauses can outlast its timeout for the
+	// metadata service. The timeout's error would then hide the status that the service has sent.
+	options = append(options, config.WithRetryer(func() aws.Retryer { return retry.AddWithMaxAttempts(retry.NewStandard(), 2) }))
 	c, err := config.LoadDefaultConfig(ctx, options...)
 	if missing, ok := errors.AsType[config.SharedConfigProfileNotExistError](err); ok {
 		return nil, incident.CloudCredentials.Mark(fmt.Errorf("the AWS profile %q does not exist", missing.Profile))
