@@ -54,6 +54,11 @@ type batchResult struct {
 func readBatchLimits(c *call) (any, error) {
 	limits := batchLimits{MaxOperations: maxBatchOps, MaxBytes: maxBatchBytes, MaxValueBytes: c.h.Config.MaxValueSize}
 	if c.isRemote() {
+		// Fail if the datacenter is unknown or unreachable, as the batch would.
+		o := mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter(), Mode: mvcc.Stale}
+		if _, _, err := c.h.Store.Read(c.r.Context(), o, &kv.Get{Key: c.rest}); err != nil && mvcc.CodeOf(err) != mvcc.Denied {
+			return nil, err
+		}
 		// This agent does not know the token's rules in the other datacenter. A list of the keys
 		// reports whether ACLs have filtered the list, but only to a caller who has sent a token.
 		limits.Readable = c.h.Access == nil || c.sentToken() != ""
