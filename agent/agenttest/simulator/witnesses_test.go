@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -101,8 +102,8 @@ func (r *recoveries) expectRefusalDiagnosis(at *server, reason string) {
 			// A client agent that has met only another of these servers is no refuser of this one.
 			misleads := slices.Contains([]string{"cannot-join", "gossip-link", "no-report", "no-server", "node-failed"}, f.Kind) &&
 				slices.ContainsFunc([]string{"c1", "c2"}, func(name string) bool {
-					isRefuser := name == at.name || strings.Contains(d.Findings[0].Summary, " "+name)
-					return isRefuser && (f.Node == name || strings.Contains(f.Summary, " "+name))
+					names := regexp.MustCompile(`\b` + name + `\b`).MatchString
+					return (name == at.name || names(d.Findings[0].Summary)) && (f.Node == name || names(f.Summary))
 				})
 			if misleads || (i == 0) != (f.Kind == "server-refused") {
 				return errors.New(got.body)

@@ -83,7 +83,7 @@ func otherFields(t *testing.T, s *source) map[string][]string {
 		"etcd ls":            s.returnedBy(server, "listEtcdKeys", ".Keys"),
 		"etcd status":        s.returnedBy(server, "etcdStatus", ""),
 		"status":             slices.Concat(s.returnedBy(server, "healthOverview", ""), s.fieldsOf(catalogcmd, "examination", "")),
-		"why":                slices.Concat(s.fieldsOf(server, "InstanceReasons", ".Instances[]"), s.fieldsOf(server, "RemovedReasons", ".Removed[]")),
+		"why":                slices.Concat(s.fieldsOf(server+"/apitype", "InstanceReasons", ".Instances[]"), s.fieldsOf(server+"/apitype", "RemovedReasons", ".Removed[]")),
 		"zookeeper get":      s.returnedBy(server, "readZnode", ""),
 		"zookeeper ls":       s.returnedBy(server, "listZnodeChildren", ".Children"),
 		"zookeeper sessions": s.returnedBy(server, "listZooKeeperSessions", ".Sessions"),

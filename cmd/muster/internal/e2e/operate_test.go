@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -102,7 +103,9 @@ func TestE2ELogFile(t *testing.T) {
 	p.Stop(t, syscall.SIGTERM)
 	content, err := os.ReadFile(filepath.Join(folder, "consul.log"))
 	_, logged, found := strings.Cut(p.Stdout.String(), "as it occurs:\n\n")
-	if err != nil || !found || string(content) != logged {
+	// Lines that are logged at the same moment can reach the two outputs in different orders.
+	sorted := func(text string) []string { return slices.Sorted(strings.Lines(text)) }
+	if err != nil || !found || !slices.Equal(sorted(string(content)), sorted(logged)) {
 		t.Errorf("%v; standard output has\n%s\nthe file has\n%s", err, logged, content)
 	}
 }
