@@ -333,7 +333,7 @@ func (c *Connection) transport() (*http.Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot set up TLS%s: %w", c.tlsVariables(), err)
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, MaxIdleConnsPerHost: Concurrency}
 	c.limitConnecting(transport, connectTimeout)
 	return transport, nil
 }

@@ -7,6 +7,10 @@ const (
 	// against reading a huge file because of a mistyped path. The agent has its own, lower limit
 	// for values.
 	MaxData = 64 << 20
+	// Concurrency is the number of requests that a command sends to an agent at a time, if it needs
+	// one request for each of many objects. It is well below an agent's default limit of connections
+	// for one client.
+	Concurrency = 32
 	// maxTokenFile is the maximum size of a token file in bytes.
 	maxTokenFile = 64 << 10
 	// maxErrorBody is the maximum number of bytes read from an error response.

@@ -26,6 +26,12 @@ func lockoutWarning(client *api.Client, object any, deleted bool) string {
 	return `this change takes acl = "write" from the token that you are using. Undoing it will require another management token.`
 }
 
+// governsACLs reports whether a policy's rules grant or deny access to the resource "acl".
+func governsACLs(text string) bool {
+	rules, _ := acl.Parse(text) // [lockoutWarning] gives no warning for invalid rules either
+	return slices.ContainsFunc(rules, func(r acl.Rule) bool { return r.Resource == acl.ACL })
+}
+
 // preview computes which access a token would have to the resource "acl" after an ACL object is
 // updated or deleted. It examines only policies, because identities cannot grant that access.
 type preview struct {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/hashicorp/consul/api"
 
@@ -28,8 +29,8 @@ files directly in it, except for names that begin with a dot. The command shows 
 differences, keeps each policy's description and datacenters, and deletes no policy.
 
 All files are checked before the first write. A rule that the agent would ignore, such as
-a misspelled "key_prefx", is an error. The policies are then written one by one, so run
-the command again if it fails midway.`,
+a misspelled "key_prefx", is an error. Each policy is a separate write, so run the
+command again if it fails midway.`,
 		Examples: []cli.Example{
 			{Description: "Show what would change", Line: "muster acl policy apply -dry-run policies"},
 			{Description: "Create or update the policy web", Line: "muster acl policy apply policies/web.hcl"},
@@ -64,6 +65,8 @@ type policyChange struct {
 	Diff               string `json:",omitempty"`
 	// policy is the policy as it is to be written.
 	policy *api.ACLPolicy
+	// mayLockOut is set for an update that could take acl:write from the caller's token.
+	mayLockOut bool
 }
 
 func (r *applyPolicyRunner) Run(streams cli.Streams, args []string) error {
@@ -75,18 +78,29 @@ func (r *applyPolicyRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	for _, c := range changes {
-		if err := c.compare(client); err != nil {
-			return err
-		}
+	err = cli.ForEach(streams, changes, cli.Concurrency, func(_ cli.Streams, c *policyChange) error { return c.compare(client) })
+	if err != nil {
+		return err
 	}
-	for i, c := range changes {
+	// The warning about a lockout depends on the policies that were written before it, and gives the
+	// user time to cancel.
+	limit := cli.Concurrency
+	if slices.ContainsFunc(changes, func(c policyChange) bool { return c.mayLockOut }) {
+		limit = 1
+	}
+	var applied atomic.Int64
+	err = cli.ForEach(streams, changes, limit, func(streams cli.Streams, c *policyChange) error {
 		if err := r.write(streams, client, c); err != nil {
-			return fmt.Errorf("cannot %s the policy %q: %w; files already applied: %d of %d", c.Action, c.Name, err, i, len(changes))
+			return fmt.Errorf("cannot %s the policy %q: %w", c.Action, c.Name, err)
 		}
+		applied.Add(1)
 		if r.format != cli.FormatJSON {
 			c.print(streams.Out)
 		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("%w; files already applied: %d of %d", err, applied.Load(), len(changes))
 	}
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, changes)
@@ -98,16 +112,20 @@ func (r *applyPolicyRunner) Run(streams cli.Streams, args []string) error {
 }
 
 func (r *applyPolicyRunner) write(streams cli.Streams, client *api.Client, c *policyChange) (err error) {
+	var warning string
+	if c.mayLockOut {
+		warning = lockoutWarning(client, c.policy, false)
+	}
 	switch {
 	case c.Action == policyUnchanged:
 	case r.dryRun:
-		if warning := lockoutWarning(client, c.policy, false); warning != "" {
+		if warning != "" {
 			printWarnings(streams, []string{warning})
 		}
 	case c.Action == policyCreate:
 		_, _, err = client.ACL().PolicyCreate(c.policy, nil)
 	default:
-		streams.Caution(lockoutWarning(client, c.policy, false))
+		streams.Caution(warning)
 		_, _, err = client.ACL().PolicyUpdate(c.policy, nil)
 	}
 	return err
@@ -131,6 +149,7 @@ func (c *policyChange) compare(client *api.Client) error {
 		return fmt.Errorf("cannot apply %q: the rules of the built-in policy %q cannot be changed", c.File, c.Name)
 	default:
 		c.Action, c.Diff = policyUpdate, cli.Diff(c.Name+" (stored)", []byte(stored.Rules), c.File, []byte(rules))
+		c.mayLockOut = governsACLs(stored.Rules) || governsACLs(rules)
 		stored.Rules, c.policy = rules, stored
 	}
 	return nil
@@ -138,8 +157,8 @@ func (c *policyChange) compare(client *api.Client) error {
 
 // readPolicyFiles reads and validates the files that the arguments name. The error covers all invalid
 // files, so that one run shows everything that the user must correct.
-func readPolicyFiles(args []string) ([]*policyChange, error) {
-	var changes []*policyChange
+func readPolicyFiles(args []string) ([]policyChange, error) {
+	var changes []policyChange
 	var errs []error
 	files := map[string]string{} // by the name of the policy in lower case, since the agent ignores case
 	for _, argument := range args {
@@ -154,7 +173,7 @@ func readPolicyFiles(args []string) ([]*policyChange, error) {
 			switch name := strings.ToLower(policy.Name); {
 			case files[name] == "":
 				files[name] = path
-				changes = append(changes, &policyChange{Name: policy.Name, File: path, policy: policy})
+				changes = append(changes, policyChange{Name: policy.Name, File: path, policy: policy})
 			case files[name] != path:
 				errs = append(errs, fmt.Errorf("both %q and %q define the policy %q", files[name], path, policy.Name))
 			}

@@ -56,3 +56,36 @@ func TestApplyPolicies(t *testing.T) {
 		t.Errorf("the policy is %+v, and had the index %d", p, first.ModifyIndex)
 	}
 }
+
+func TestApplyManyPolicies(t *testing.T) {
+	const secret, own = "11111111-2222-4333-8444-555555555500", "11111111-2222-4333-8444-555555555501"
+	a := agenttest.Start(t, agenttest.Token(secret), agenttest.HCL(`acl { enabled = true  default_policy = "deny"  tokens { initial_management = "`+secret+`" } }`))
+	meter := clitest.NewMeter(t, a.HTTP)
+	t.Chdir(t.TempDir())
+	apply := func(token, rules string) clitest.Result {
+		for _, name := range []string{"a.hcl", "b.hcl"} {
+			if err := os.WriteFile(name, []byte(rules), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		got := runLine("", "acl", "policy", "apply", "-http-addr="+meter.Address, "-token="+token, ".")
+		if got.Code != 0 {
+			t.Fatalf("%+v", got)
+		}
+		return got
+	}
+	for _, rules := range []string{`operator = "read"`, `operator = "write"`} {
+		meter.RequireOverlap("GET /v1/acl/policy/name/", "PUT /v1/acl/policy")
+		apply(secret, rules)
+	}
+	if n := meter.Count("GET /v1/acl/token/self"); n != 0 {
+		t.Errorf("%d requests looked for a lockout that these rules cannot cause", n)
+	}
+
+	// Either policy grants acl:write, so only the second update locks the token out.
+	apply(secret, `acl = "write"`)
+	runLine("", "acl", "token", "create", "-http-addr="+a.HTTP, "-token="+secret, "-secret="+own, "-policy-name=a", "-policy-name=b")
+	if got := apply(own, `operator = "read"`); strings.Count(got.Err, `takes acl = "write"`) != 1 {
+		t.Errorf("got %+v, want one warning", got)
+	}
+}

@@ -3,7 +3,9 @@ package catalogcmd
 import (
 	"fmt"
 	"io"
+	"net"
 	"slices"
+	"strconv"
 	"time"
 
 	jsonv2 "github.com/go-json-experiment/json"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/health/check"
 )
 
@@ -168,24 +171,56 @@ type definitions struct {
 	ownToken []check.Definition
 }
 
-// addCheck adds a check that a file defines outside of any service block. If the check's instance
-// is in all.services, the check becomes part of that instance's request, so that the instance is
-// never registered without it. The check replaces an earlier check with the same ID.
-func (all *definitions) addCheck(d check.Definition) {
-	isSame := func(other check.Definition) bool { return other.ID == d.ID && other.ServiceID == d.ServiceID }
-	all.checks, all.ownToken = slices.DeleteFunc(all.checks, isSame), slices.DeleteFunc(all.ownToken, isSame)
-	var owner *registration
-	for i := range all.services {
-		if s := &all.services[i]; s.ID == d.ServiceID {
-			s.Checks = append(slices.DeleteFunc(s.Checks, func(c serviceCheck) bool { return c.CheckID == d.ID }), newServiceCheck(d))
-			owner = s
+// concurrency returns the number of definitions that may be sent at a time. If two definitions have
+// the same ID or endpoint, the result depends on their order, so they must be sent one by one.
+func (all *definitions) concurrency() int {
+	type claim struct{ kind, name string }
+	seen, count := map[claim]bool{}, 0
+	add := func(kind, name string) { seen[claim{kind, name}], count = true, count+1 }
+	for _, s := range all.services {
+		add("instance", s.ID)
+		if s.Port != 0 {
+			add("endpoint", net.JoinHostPort(s.Address, strconv.Itoa(s.Port)))
+		}
+		for _, c := range s.Checks {
+			add("check", c.CheckID)
 		}
 	}
-	switch {
-	case owner == nil:
-		all.checks = append(all.checks, d)
-	case d.Token != "" && d.Token != owner.token:
-		all.ownToken = append(all.ownToken, d)
+	for _, d := range all.checks {
+		add("check", d.ID)
+	}
+	if len(seen) < count {
+		return 1
+	}
+	return cli.Concurrency
+}
+
+// addChecks adds the checks that the files define outside of any service block. If a check's
+// instance is in all.services, the check becomes part of that instance's request, so that the
+// instance is never registered without it. A check replaces an earlier check with the same ID.
+func (all *definitions) addChecks(checks []check.Definition) {
+	owners, last := map[string][]*registration{}, map[[2]string]int{}
+	for i := range all.services {
+		s := &all.services[i]
+		owners[s.ID] = append(owners[s.ID], s)
+	}
+	for i, d := range checks {
+		last[[2]string{d.ServiceID, d.ID}] = i
+	}
+	for i, d := range checks {
+		if last[[2]string{d.ServiceID, d.ID}] != i {
+			continue
+		}
+		var owner *registration
+		for _, owner = range owners[d.ServiceID] {
+			owner.Checks = append(slices.DeleteFunc(owner.Checks, func(c serviceCheck) bool { return c.CheckID == d.ID }), newServiceCheck(d))
+		}
+		switch {
+		case owner == nil:
+			all.checks = append(all.checks, d)
+		case d.Token != "" && d.Token != owner.token:
+			all.ownToken = append(all.ownToken, d)
+		}
 	}
 }
 
@@ -214,8 +249,6 @@ func readDefinitions(files []string, warnings io.Writer) (*definitions, error) {
 		}
 		checks = append(checks, file.Checks...)
 	}
-	for _, d := range checks { // last, because a later file may define a check's instance
-		all.addCheck(d)
-	}
+	all.addChecks(checks) // last, because a later file may define a check's instance
 	return &all, nil
 }

@@ -2,15 +2,11 @@ package catalogcmd
 
 import (
 	"cmp"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"maps"
 	"net"
-	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,7 +43,8 @@ it is a node check, which affects every instance on the node.
 
 Each PATH is a file or a directory. Of a directory, the command reads the .hcl and .json
 files in the order of their names, and skips subdirectories, as -config-dir does. If any
-file is invalid, the command registers nothing.
+file is invalid, the command registers nothing. If the agent rejects a service, the
+command fails, and its output lists the services that it has registered.
 
 Registering an existing ID replaces that instance's whole definition, so a second
 instance needs its own -id. If the address, port or tags of an existing instance change,
@@ -114,36 +111,46 @@ func (r *registerRunner) Run(streams cli.Streams, files []string) error {
 	if err != nil {
 		return err
 	}
+	limit := all.concurrency()
 	// Register node checks before the services. Otherwise a new instance could get traffic although
 	// a node check fails.
-	if err := registerChecks(streams.Out, client, all.checks); err != nil {
+	if err := registerChecks(streams, client, all.checks, limit); err != nil {
 		return err
 	}
-	for _, registration := range all.services {
-		previous := existingInstance(client.Agent(), &registration)
-		if err := register(client, registration); err != nil {
-			if len(all.checks) > 0 {
-				fmt.Fprintln(streams.Err, `Warning: the checks above remain registered; remove them with "muster services deregister FILE"`)
-			}
-			return fmt.Errorf("cannot register the service %q: %w", registration.Name, err)
+	err = cli.ForEach(streams, all.services, limit, func(streams cli.Streams, service *registration) error {
+		return r.registerService(streams, client, service)
+	})
+	if err != nil {
+		if len(all.checks) > 0 {
+			fmt.Fprintln(streams.Err, `Warning: the checks above remain registered; remove them with "muster services deregister FILE"`)
 		}
-		fmt.Fprintf(streams.Out, "Registered service: %s\n", registration.Name)
-		reportReplacement(streams.Err, previous, &registration)
-		if err := r.otherChecks(streams, client.Agent(), &registration); err != nil {
-			return fmt.Errorf("cannot replace the checks of the service %q: %w", registration.Name, err)
-		}
+		return err
 	}
-	return registerChecks(io.Discard, client, all.ownToken)
+	streams.Out = io.Discard // these checks were reported as part of their services
+	return registerChecks(streams, client, all.ownToken, limit)
 }
 
-func registerChecks(out io.Writer, client *api.Client, checks []check.Definition) error {
-	for _, d := range checks {
-		if err := registerCheck(client, d); err != nil {
-			return fmt.Errorf("cannot register the %s %q: %w", checkNoun(d), d.ID, err)
-		}
-		fmt.Fprintf(out, "Registered %s: %s\n", checkNoun(d), d.ID)
+func (r *registerRunner) registerService(streams cli.Streams, client *api.Client, service *registration) error {
+	previous := existingInstance(client.Agent(), service)
+	if err := register(client, *service); err != nil {
+		return fmt.Errorf("cannot register the service %q: %w", service.Name, err)
+	}
+	fmt.Fprintf(streams.Out, "Registered service: %s\n", service.Name)
+	reportReplacement(streams.Err, previous, service)
+	if err := r.otherChecks(streams, client.Agent(), service); err != nil {
+		return fmt.Errorf("cannot replace the checks of the service %q: %w", service.Name, err)
 	}
 	return nil
+}
+
+func registerChecks(streams cli.Streams, client *api.Client, checks []check.Definition, limit int) error {
+	return cli.ForEach(streams, checks, limit, func(streams cli.Streams, d *check.Definition) error {
+		if err := registerCheck(client, *d); err != nil {
+			return fmt.Errorf("cannot register the %s %q: %w", checkNoun(*d), d.ID, err)
+		}
+		fmt.Fprintf(streams.Out, "Registered %s: %s\n", checkNoun(*d), d.ID)
+		return nil
+	})
 }
 
 func checkNoun(d check.Definition) string {
@@ -265,118 +272,4 @@ func splitAddress(text string) (api.ServiceAddress, error) {
 		return api.ServiceAddress{}, fmt.Errorf("the port %q of %q is not a number from 0 to 65535", portText, text)
 	}
 	return api.ServiceAddress{Address: host, Port: int(port)}, nil
-}
-
-func deregisterCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "deregister",
-		Summary:   "Deregister service instances",
-		Arguments: "[PATH...]",
-		MaxArgs:   -1,
-		Details:   "Deregisters the instance given by -id, or those defined in the files. A definition\nwithout an ID is identified by its name. The other checks in the files, such as node\nchecks, are deregistered too.\n\nEach PATH is a file or a directory, as for \"muster services register\".",
-		Examples: []cli.Example{
-			{Description: "By ID", Line: "muster services deregister -id=web-1"},
-			{Description: "Deregister all services defined in a file", Line: "muster services deregister web.json"},
-		},
-		New: func() cli.Runner { return &deregisterRunner{} },
-	}
-}
-
-type deregisterRunner struct {
-	connection cli.Connection
-	id         string
-}
-
-func (r *deregisterRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
-	r.connection.DefineServer(flags)
-	flags.StringVar(&r.id, "id", "", "The ID of the service `instance`.")
-}
-
-func (r *deregisterRunner) Run(streams cli.Streams, files []string) error {
-	all, err := r.definitions(files, streams.Err)
-	if err != nil {
-		return err
-	}
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	// absent is the first error for a service that is not registered. It is returned only after the
-	// checks are deregistered, because a failed registration may have left them behind.
-	var absent error
-	for _, service := range all.services {
-		if err := deregisterService(client.Agent(), &service); err != nil {
-			status, _ := errors.AsType[api.StatusError](err)
-			err = fmt.Errorf("cannot deregister the service %q: %w", service.ID, cli.WithInstanceAdvice(err, client, service.ID))
-			if status.Code != http.StatusNotFound {
-				return err
-			}
-			absent = cmp.Or(absent, err)
-			continue
-		}
-		fmt.Fprintf(streams.Out, "Deregistered service: %s\n", service.ID)
-	}
-	// Deregister node checks after the services. Otherwise an instance that a failing node check
-	// excludes could briefly get traffic.
-	for _, d := range all.checks {
-		if err := deregisterCheck(streams, client.Agent(), d); err != nil {
-			return fmt.Errorf("cannot deregister the %s %q: %w", checkNoun(d), d.ID, err)
-		}
-	}
-	return absent
-}
-
-// deregisterService deregisters a service with the command's token. If the agent refuses, it tries
-// again with the token in the service's definition. That token comes second because it may have
-// expired.
-func deregisterService(agent *api.Agent, service *registration) error {
-	err := agent.ServiceDeregister(service.ID)
-	if _, refused := errors.AsType[api.StatusError](err); refused && service.token != "" {
-		return agent.ServiceDeregisterOpts(service.ID, &api.QueryOptions{Token: service.token})
-	}
-	return err
-}
-
-// deregisterCheck removes a check, unless it is absent or its ID now belongs to another instance.
-func deregisterCheck(streams cli.Streams, agent *api.Agent, d check.Definition) error {
-	options := &api.QueryOptions{Token: d.Token}
-	registered, err := agent.ChecksWithFilterOpts("", options)
-	if err != nil {
-		return err
-	}
-	if c := registered[d.ID]; c == nil || c.ServiceID != d.ServiceID {
-		fmt.Fprintf(streams.Err, "Warning: the %s %q is not registered, or the token cannot read it\n", checkNoun(d), d.ID)
-		return nil
-	}
-	if err := agent.CheckDeregisterOpts(d.ID, options); err != nil {
-		return err
-	}
-	fmt.Fprintf(streams.Out, "Deregistered %s: %s\n", checkNoun(d), d.ID)
-	return nil
-}
-
-// definitions returns the services and checks that files or -id name.
-func (r *deregisterRunner) definitions(files []string, warnings io.Writer) (*definitions, error) {
-	switch {
-	case len(files) > 0 && r.id != "":
-		return nil, fmt.Errorf("specify either files or -id, not both")
-	case r.id != "":
-		return &definitions{services: []registration{{AgentServiceRegistration: api.AgentServiceRegistration{ID: r.id}}}}, nil
-	case len(files) == 0:
-		return nil, fmt.Errorf("specify service definition files or -id")
-	}
-	all, err := readDefinitions(files, warnings)
-	if err != nil && resemblesID(files[0]) {
-		return nil, fmt.Errorf("%w; for an instance, use -id=%s", err, files[0])
-	}
-	return all, err
-}
-
-// resemblesID reports whether argument is probably an instance ID rather than a file. That is the
-// case if no such file exists, and the name does not end in .hcl or .json.
-func resemblesID(argument string) bool {
-	_, err := os.Stat(argument)
-	extension := filepath.Ext(argument)
-	return err != nil && extension != ".hcl" && extension != ".json"
 }

@@ -137,20 +137,16 @@ func (r *trafficListRunner) Run(streams cli.Streams, _ []string) error {
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, policies)
 	}
+	failingOpen, err := r.failingOpen()
+	if err != nil {
+		return err
+	}
 	rows := [][]string{{"Service", "Rules", "MinHealthyPercent", "FailingOpen"}}
 	for _, p := range policies {
-		entries, err := r.instances(p.Service)
-		if err != nil {
-			return err
-		}
-		rows = append(rows, []string{cli.Printable(p.Service), strconv.Itoa(len(p.Weights)), strconv.Itoa(p.MinHealthyPercent), strconv.FormatBool(failingOpen(entries))})
+		rows = append(rows, []string{cli.Printable(p.Service), strconv.Itoa(len(p.Weights)), strconv.Itoa(p.MinHealthyPercent), strconv.FormatBool(failingOpen[strings.ToLower(p.Service)])})
 	}
 	cli.PrintTable(streams.Out, rows, cli.TableGap)
 	return nil
-}
-
-func failingOpen(entries []health.Entry) bool {
-	return slices.ContainsFunc(entries, func(e health.Entry) bool { return e.FailOpen })
 }
 
 // print prints the policy and its effect.

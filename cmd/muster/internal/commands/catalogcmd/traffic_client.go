@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"net/url"
+	"strings"
 
 	"github.com/hashicorp/consul/api"
 
@@ -54,10 +55,7 @@ func (c *trafficClient) policy(service string) (*client.TrafficPolicy, error) {
 // instances returns the instances of a service. The entries contain only the fields that are needed
 // to match traffic rules and to print tables.
 func (c *trafficClient) instances(service string) ([]health.Entry, error) {
-	var found []struct {
-		api.ServiceEntry
-		FailOpen bool
-	}
+	var found []api.ServiceEntry
 	if err := getJSON(&c.connection, "/v1/health/service/"+url.PathEscape(service), &found); err != nil {
 		return nil, fmt.Errorf("cannot read the instances of %q: %w", service, err)
 	}
@@ -66,7 +64,7 @@ func (c *trafficClient) instances(service string) ([]health.Entry, error) {
 		s := &catalog.Service{Node: f.Node.Node, ID: f.Service.ID, Tags: f.Service.Tags}
 		s.Locality = (*catalog.Locality)(f.Service.Locality)
 		node := &catalog.Node{Locality: (*catalog.Locality)(f.Node.Locality)}
-		entries[i] = health.Entry{Node: node, Service: s, FailOpen: f.FailOpen}
+		entries[i] = health.Entry{Node: node, Service: s}
 		for _, check := range f.Checks {
 			if check.Type != health.TypeDrain {
 				entries[i].Checks = append(entries[i].Checks, &health.Check{Status: health.Status(check.Status)})
@@ -74,6 +72,25 @@ func (c *trafficClient) instances(service string) ([]health.Entry, error) {
 		}
 	}
 	return entries, nil
+}
+
+// failingOpen returns the set of services that are failing open. Its keys are in lower case,
+// because the agent ignores the case of service names.
+func (c *trafficClient) failingOpen() (map[string]bool, error) {
+	var summary struct {
+		Services []struct {
+			Name     string
+			FailOpen bool
+		}
+	}
+	if err := getJSON(&c.connection, "/v1/health/summary", &summary); err != nil {
+		return nil, fmt.Errorf("cannot read the health of the services: %w", err)
+	}
+	failing := map[string]bool{}
+	for _, s := range summary.Services {
+		failing[strings.ToLower(s.Name)] = s.FailOpen
+	}
+	return failing, nil
 }
 
 // trafficState is the traffic policy of a service, together with its effect on the instances.

@@ -117,50 +117,66 @@ func (n *execNodes) poll(options *api.QueryOptions) (index uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	read := (&api.QueryOptions{AllowStale: options.AllowStale}).WithContext(options.Context())
-	var exits []string
+	var others, exits []execKey
 	for _, key := range keys {
-		if n.seen[key] {
-			continue
+		switch _, kind := n.split(key); {
+		case n.seen[key]:
+		case kind == "exit": // handled last, so that the node's output is printed first
+			exits = append(exits, execKey{name: key, kind: kind})
+		default:
+			others = append(others, execKey{name: key, kind: kind})
 		}
-		_, kind := n.split(key)
-		switch kind {
-		case "exit": // handled last, so that the node's output is printed first
-			exits = append(exits, key)
-			continue
-		case "out":
-			pair, _, err := n.client.KV().Get(key, read)
-			if err != nil {
-				return 0, err
-			}
-			if pair != nil {
-				n.print(n.node(key), pair.Value)
-			}
-		case "ack":
-			if node := n.node(key); n.verbose {
-				fmt.Fprintf(n.Err, "%s started.\n", node.name)
-			}
-		}
-		n.seen[key] = true
 	}
-	for _, key := range exits {
-		pair, _, err := n.client.KV().Get(key, read)
+	read := (&api.QueryOptions{AllowStale: options.AllowStale}).WithContext(options.Context())
+	for group := range slices.Chunk(append(others, exits...), cli.Concurrency) {
+		err := cli.ForEach(n.Streams, group, cli.Concurrency, func(_ cli.Streams, key *execKey) (err error) {
+			if key.kind == "out" || key.kind == "exit" {
+				key.pair, _, err = n.client.KV().Get(key.name, read)
+			}
+			return err
+		})
 		if err != nil {
 			return 0, err
 		}
-		n.seen[key] = true
-		node, fault := n.node(key), ""
+		for _, key := range group {
+			n.handle(key)
+		}
+		clear(group) // frees the output
+	}
+	return meta.LastIndex, nil
+}
+
+// execKey is a key that a node has written. kind is as for [execNodes.split]. pair is nil if the key
+// has no value of interest, or no longer exists.
+type execKey struct {
+	name, kind string
+	pair       *api.KVPair
+}
+
+// handle prints or records what a node has reported with key.
+func (n *execNodes) handle(key execKey) {
+	n.seen[key.name] = true
+	switch key.kind {
+	case "ack":
+		if node := n.node(key.name); n.verbose {
+			fmt.Fprintf(n.Err, "%s started.\n", node.name)
+		}
+	case "out":
+		if key.pair != nil {
+			n.print(n.node(key.name), key.pair.Value)
+		}
+	case "exit":
+		node, fault := n.node(key.name), ""
 		switch {
-		case pair == nil || string(pair.Value) == "0":
-		case string(pair.Value) == "-1":
+		case key.pair == nil || string(key.pair.Value) == "0":
+		case string(key.pair.Value) == "-1":
 			fault = "the command was terminated by a signal"
 		default:
-			fault = "the command failed with exit code " + cli.Printable(string(pair.Value))
+			fault = "the command failed with exit code " + cli.Printable(string(key.pair.Value))
 		}
 		node.exited = true
 		n.end(node, fault)
 	}
-	return meta.LastIndex, nil
 }
 
 // split returns the node name in a key and the key's kind: ack, out or exit.
