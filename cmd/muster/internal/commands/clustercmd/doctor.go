@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
@@ -67,7 +68,12 @@ func (r *doctorRunner) Define(flags *flag.FlagSet) {
 }
 
 func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
+	began := time.Now()
+	end := streams.Progress(func() string {
+		return fmt.Sprintf("Waiting for the agents to test themselves (%v of at most %v)", time.Since(began).Round(time.Second), doctorTimeout.Round(time.Second))
+	})
 	d, err := r.examine()
+	end()
 	switch {
 	case err != nil:
 	case r.format == cli.FormatJSON:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli/clitest"
 	"github.com/muster-sd/muster/internal/testenv/exectest"
 )
 
@@ -43,5 +46,29 @@ func TestDoctorNamesTheProxy(t *testing.T) {
 	got := proxyAdvice(&api.Config{Scheme: "https", Address: "a:1"}, http.ProxyURL(&url.URL{Host: "b:2", User: url.User("secret")}))
 	if want := "HTTPS_PROXY sends the request through b:2. To connect directly, add a to NO_PROXY.\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestDoctorShowsProgress(t *testing.T) {
+	t.Parallel()
+	keyboard, terminal := clitest.OpenTerminal(t)
+	shown, code := make(chan struct{}), make(chan int, 1)
+	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-shown:
+			fmt.Fprint(w, `{"Datacenter": "dc1"}`)
+		case <-r.Context().Done():
+		}
+	}))
+	defer agent.Close()
+	go func() {
+		code <- cli.Root(Commands()).Run("muster", []string{"doctor", "-http-addr=" + agent.URL}, nil, terminal, terminal)
+	}()
+	screen := &clitest.Screen{T: t, Keyboard: keyboard}
+	screen.Enter("", "Waiting for the agents")
+	close(shown)
+	screen.Enter("", "\x1b[KNo problems found")
+	if got := <-code; got != 0 {
+		t.Errorf("the exit code is %d", got)
 	}
 }

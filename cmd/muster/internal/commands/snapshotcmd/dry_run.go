@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"sync/atomic"
 
 	"github.com/hashicorp/consul/api"
 
@@ -27,9 +26,9 @@ func (r *restoreRunner) preview(streams cli.Streams, config *api.Config, path st
 	ctx, cancel := context.WithTimeout(context.Background(), restoreTimeout)
 	defer cancel()
 	if err = r.connection.Ping(ctx, client); err == nil {
-		var sent atomic.Int64
-		end := streams.Progress(func() string { return "Sent " + cli.ByteSize(sent.Load()) })
-		err = r.requestDryRun(ctx, config, countingReader{archive, &sent})
+		body := newUpload(archive, "the leader is verifying it")
+		end := streams.Progress(body.status)
+		err = r.requestDryRun(ctx, config, body)
 		end()
 	}
 	if err != nil {

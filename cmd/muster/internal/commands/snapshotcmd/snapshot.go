@@ -8,7 +8,6 @@ import (
 	"io"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -246,11 +245,9 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("interrupted before restoring %s, and nothing was changed", args[0])
 	}
-	var sent atomic.Int64
-	end := streams.Progress(func() string {
-		return "Sent " + cli.ByteSize(sent.Load()) + "; the restore starts when the upload is complete"
-	})
-	err = client.Snapshot().Restore((&api.WriteOptions{}).WithContext(ctx), countingReader{archive, &sent})
+	body := newUpload(archive, "the servers are restoring it")
+	end := streams.Progress(body.status)
+	err = client.Snapshot().Restore((&api.WriteOptions{}).WithContext(ctx), body)
 	end()
 	if err != nil {
 		if cli.IsDefiniteFailure(err) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"sync/atomic"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/internal/sys/atomicfile"
@@ -71,16 +70,3 @@ type nopWriteCloser struct{ io.Writer }
 
 // Close leaves the stream open.
 func (nopWriteCloser) Close() error { return nil }
-
-// countingReader counts the bytes that are read.
-type countingReader struct {
-	io.Reader
-	n *atomic.Int64
-}
-
-// Read satisfies io.Reader.
-func (c countingReader) Read(p []byte) (int, error) {
-	n, err := c.Reader.Read(p)
-	c.n.Add(int64(n))
-	return n, err
-}
