@@ -32,7 +32,7 @@ func (a *Agent) watchReload(old, next *config.Config) func() []config.Change {
 				files = append(files, source.Path)
 			}
 		}
-		sameService := unchanged(old.Services, next.Services, func(r check.Registration) string { return r.Service.ID })
+		sameService := unchanged(old.Services, next.Services, func(r *check.Registration) string { return r.Service.ID })
 		remaining := map[string]bool{}
 		for _, s := range a.local.Services() {
 			remaining[s.ID] = true
@@ -40,9 +40,10 @@ func (a *Agent) watchReload(old, next *config.Config) func() []config.Change {
 				restoredServices = append(restoredServices, s.ID)
 			}
 		}
-		sameCheck := unchanged(old.Checks, next.Checks, func(d check.Definition) string { return d.ID })
+		sameCheck := unchanged(old.Checks, next.Checks, func(d *check.Definition) string { return d.ID })
 		for _, c := range a.local.Checks() {
-			if !checks[c.ID] && (sameCheck[c.ID] || (sameService[c.ServiceID] && !slices.ContainsFunc(next.Checks, func(d check.Definition) bool { return d.ID == c.ID }))) {
+			isSame, isSeparate := sameCheck[c.ID] // a separate check is defined outside of its service
+			if !checks[c.ID] && (isSame || (!isSeparate && sameService[c.ServiceID])) {
 				restoredChecks = append(restoredChecks, c.ID)
 			}
 		}
@@ -60,12 +61,13 @@ func (a *Agent) watchReload(old, next *config.Config) func() []config.Change {
 }
 
 // unchanged maps the ID of each definition in next to whether old has an equal definition.
-func unchanged[D any](old, next []D, id func(D) string) map[string]bool {
-	before, same := map[string]D{}, map[string]bool{}
-	for _, d := range old {
-		before[id(d)] = d
+func unchanged[D any](old, next []D, id func(*D) string) map[string]bool {
+	before, same := make(map[string]*D, len(old)), make(map[string]bool, len(next))
+	for i := range old {
+		before[id(&old[i])] = &old[i]
 	}
-	for _, d := range next {
+	for i := range next {
+		d := &next[i]
 		same[id(d)] = reflect.DeepEqual(before[id(d)], d)
 	}
 	return same

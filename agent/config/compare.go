@@ -191,7 +191,7 @@ func compareLists[D any](old, new []D, id func(*D) string) string {
 		switch {
 		case was == nil:
 			added = append(added, name)
-		case !reflect.DeepEqual(*was, new[i]):
+		case !reflect.DeepEqual(was, &new[i]):
 			altered = append(altered, name)
 		}
 	}

@@ -22,8 +22,9 @@ import (
 func (r *resolver) definitions() {
 	r.warnRemoteExecution()
 	services := value[[]record](r, "services")
-	newest := map[string]int{}
-	var places []Pos
+	newest := make(map[string]int, len(services))
+	places := make([]Pos, 0, len(services))
+	r.out.Services = slices.Grow(r.out.Services, len(services))
 	ids, replaced := checkIDs{}, map[int]bool{}
 	for _, s := range services {
 		reg := s.registration(r.errs)
@@ -55,7 +56,7 @@ func (r *resolver) definitions() {
 			r.newCheckID(ids, c, &reg.Checks[i])
 		}
 	}
-	var last []check.Registration
+	last := r.out.Services[:0]
 	for i, reg := range r.out.Services {
 		if !replaced[i] {
 			last = append(last, reg)

@@ -2,6 +2,8 @@ package local
 
 import (
 	"maps"
+	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,10 +37,24 @@ func (t *table) linkRenumbered(p *plan) {
 		gone[id] = true
 	}
 	for instance, after := range p.definitions() {
+		if t.hasExactly(instance, after) {
+			continue
+		}
 		for id, from := range registration.Predecessors(instance, t.formerChecks(instance, gone), after) {
 			p.checks[id].previous, p.checks[id].renumbered = t.checks[from], true
 		}
 	}
+}
+
+// hasExactly reports whether an instance already has these checks and no others. Each check then
+// keeps its own result, and the costly matching is unnecessary.
+func (t *table) hasExactly(instance string, checks []*check.Definition) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.owned[instance]) == len(checks) && !slices.ContainsFunc(checks, func(d *check.Definition) bool {
+		old := t.checks[d.ID]
+		return old == nil || !reflect.DeepEqual(&old.def, d)
+	})
 }
 
 // formerChecks describes the checks that an instance has before a plan is applied. gone holds the

@@ -141,6 +141,9 @@ func (c *localCheck) removeAt() time.Time {
 
 // sameProbe reports whether two definitions run the same probe on the same schedule.
 func sameProbe(a, b *check.Definition) bool {
+	if reflect.DeepEqual(a, b) {
+		return true // the usual case in a reload, for which the copies below would be much garbage
+	}
 	x, y := *a, *b
 	for _, d := range []*check.Definition{&x, &y} {
 		// The token matters only for an alias check with an AliasNode, which uses it to read the
