@@ -142,6 +142,11 @@ func TestOmittingTokens(t *testing.T) {
 			l.restoreOmitting(lost(), l.commandAt, noneDeleted)
 			return saved
 		}},
+		{name: "a kept token is no proof of an older token", want: "a b login root2", history: func(l *logged) *View {
+			saved := save(revert(l, grant("login"), grant("root2"), revoke("root")))
+			l.restoreOmitting(lost(), l.commandAt, noneDeleted)
+			return saved
+		}},
 		{name: "a reverted secondary has replicated a token again", want: "a b c local root", history: func(l *logged) *View {
 			local := grant("local")
 			local.Token.Local = true

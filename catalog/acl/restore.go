@@ -40,8 +40,8 @@ func (t *Table) Manages(token *Token, datacenter string) bool {
 
 // ManagersFor returns the tokens that must be added to snapshot so that the secret of each
 // unexpired management token of t is also a management token there; see [Table.Manages]. If a token
-// owes that permission to a policy or role that differs in snapshot, the result has a copy of the
-// token with a link to the global-management policy.
+// owes that permission to a policy or role that differs in snapshot, the result links the token to
+// the global-management policy instead.
 func (t *Table) ManagersFor(snapshot *Table, datacenter string, now int64) (needed []*Token) {
 	for _, token := range t.tokens.Prefix("", nil) {
 		if token.Accessor == AnonymousAccessor || token.Expired(now) || !t.Manages(token, datacenter) {
@@ -50,13 +50,15 @@ func (t *Table) ManagersFor(snapshot *Table, datacenter string, now int64) (need
 		if old := snapshot.bySecret(token.Secret); old != nil && !old.Expired(now) && snapshot.Manages(old, datacenter) {
 			continue
 		}
+		// The restored state does not descend from the write that created the token. Change the
+		// creation time by a nanosecond, or [Table.PrecedesCommonToken] would conclude that it does.
+		kept := *token
+		kept.CreatedAt--
 		if !snapshot.Manages(token, datacenter) {
 			// Drop the other links, because one of them could deny acl:write in snapshot.
-			linked := *token
-			linked.Grants.Policies, linked.Roles = []Link{{ID: GlobalManagement}}, nil
-			token = &linked
+			kept.Grants.Policies, kept.Roles = []Link{{ID: GlobalManagement}}, nil
 		}
-		needed = append(needed, token)
+		needed = append(needed, &kept)
 	}
 	return needed
 }
