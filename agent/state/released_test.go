@@ -11,7 +11,7 @@ import (
 type protocolKinds struct{ commands, rows []byte }
 
 // latestRelease is the release whose protocol is the last of releasedProtocols.
-const latestRelease = "0.16.0"
+const latestRelease = "0.17.0"
 
 // releasedProtocols is indexed by protocol version. Only a release adds an entry, and no entry ever changes.
 var releasedProtocols = []protocolKinds{
