@@ -19,9 +19,9 @@ func (a cachedAnswer) isCurrent(v *state.View, index uint64) bool {
 	return a.Changed == index && a.epoch == v.Epoch()
 }
 
-// answer evaluates a query like [state.View.Query], but reuses a cached result if that is still
-// current.
-func (s *Store) answer(v *state.View, q any, w *mvcc.Watch) (state.QueryResult, error) {
+// Answer evaluates a query like [state.View.Query], but reuses a cached result if that is still
+// current. It applies no ACLs. The result is shared, and must not be modified.
+func (s *Store) Answer(v *state.View, q any, w *mvcc.Watch) (state.QueryResult, error) {
 	if e, ok := q.(*prepared.Execute); ok {
 		q = v.Prepared.Generalize(*e)
 	}

@@ -40,7 +40,7 @@ func TestCachedAnswersAreNeverStale(t *testing.T) {
 			restore(t, m)
 		}
 		for _, q := range queries {
-			got, err := keep.answer(m.View(), q, nil)
+			got, err := keep.Answer(m.View(), q, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -106,7 +106,7 @@ func TestCachedAnswersAreBounded(t *testing.T) {
 	keep := New(Config{})
 	v := state.NewMachine().View()
 	for i := range maxAnswers + 100 {
-		if _, err := keep.answer(v, &health.ServiceQuery{Service: fmt.Sprint(i)}, nil); err != nil {
+		if _, err := keep.Answer(v, &health.ServiceQuery{Service: fmt.Sprint(i)}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -132,7 +132,7 @@ func TestCachedAnswersAreBoundedInBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.Apply(&raft.Log{Index: uint64(i + 1), Data: entry})
-		if _, err := s.answer(m.View(), &health.ServiceQuery{Service: name}, nil); err != nil {
+		if _, err := s.Answer(m.View(), &health.ServiceQuery{Service: name}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

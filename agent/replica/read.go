@@ -78,7 +78,7 @@ func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if err != nil {
 		return nil, meta, err
 	}
-	a, err := s.answer(view, allowed, nil)
+	a, err := s.Answer(view, allowed, nil)
 	if err != nil {
 		return nil, meta, err
 	}
@@ -110,7 +110,7 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		if err != nil {
 			return nil, meta, err
 		}
-		a, err := s.answer(view, allowed, watch)
+		a, err := s.Answer(view, allowed, watch)
 		if err != nil {
 			return nil, meta, err
 		}

@@ -183,7 +183,7 @@ func (t *topic) await(watch *mvcc.Watch) {
 
 // nextVersion evaluates a topic's query in view. The caller must hold t.mu.
 func (s *Store) nextVersion(t *topic, view *state.View, f *aclFilter, watch *mvcc.Watch) (*version, error) {
-	a, err := s.answer(view, t.q, watch)
+	a, err := s.Answer(view, t.q, watch)
 	if err != nil {
 		return nil, err
 	}

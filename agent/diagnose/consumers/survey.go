@@ -132,8 +132,7 @@ func (s *survey) confirms() bool {
 }
 
 // refresh reads the current instances of the service, which requires a leader, and stores any error
-// in s.readErr. If clients now need a newer version (see [service.supersedes]), it discards all
-// reports that it has collected from agents.
+// in s.readErr.
 func (s *survey) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
 	defer cancel()
@@ -145,7 +144,14 @@ func (s *survey) refresh(ctx context.Context) {
 		}
 		return
 	}
-	answer, err := view.Query(&health.ServiceQuery{Service: s.request.Service}, nil)
+	s.update(view, meta)
+}
+
+// update reads the instances of the service from view. If clients now need a newer version (see
+// [service.supersedes]), it discards all reports that the survey has collected from agents.
+func (s *survey) update(view *state.View, meta mvcc.Meta) {
+	// A wait repeats this read in every round, so use the cache of results.
+	answer, err := s.Replica.Answer(view, &health.ServiceQuery{Service: s.request.Service}, nil)
 	s.readErr = err
 	if err != nil {
 		return
