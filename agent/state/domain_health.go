@@ -1,6 +1,7 @@
 package state
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/muster-sd/muster/health"
@@ -167,6 +168,7 @@ var healthDomain = domain{
 			read: func(v *View, _ *health.Drains, w *mvcc.Watch) reply[[]health.DrainStatus] {
 				return list(v.Health.Drains(v.Catalog, w))
 			},
+			same: slices.Equal[[]health.DrainStatus], // any registration also raises the list's index
 		},
 	},
 }

@@ -53,6 +53,30 @@ func TestDrainChangesTheVersionOfPublishedWeights(t *testing.T) {
 	}
 }
 
+func TestOnlyChangesToTheListOfDrainsEndItsBlockingQuery(t *testing.T) {
+	l, q := begunCluster(t, 1).run(drainOf("a")), &health.Drains{}
+	newReason := drainOf("a")
+	newReason.Reason = "new disk"
+	for _, step := range []struct {
+		name string
+		cmd  any
+		ends bool
+	}{
+		{"another node registers", webOn("b", "web", health.Passing), false},
+		{"the drained node registers", webOn("a", "web", health.Passing), true},
+		{"another instance registers", webOn("b", "web-2", health.Passing), false},
+		{"the reason changes", newReason, true},
+		{"the last drain ends", undrainOf("a"), true},
+		{"the first drain starts", drainOf("b"), true},
+	} {
+		before, _ := l.View().Query(q, nil)
+		after, _ := l.run(step.cmd).View().Query(q, nil)
+		if ends := l.View().Changed(q, after, before.Index, before.Missing) && !Unchanged(q, before.Value, after.Value); ends != step.ends {
+			t.Errorf("%s: the query ends: %v, want %v", step.name, ends, step.ends)
+		}
+	}
+}
+
 func TestRestoreKeepsCurrentDrains(t *testing.T) {
 	l := begunCluster(t, 1).run(drainOf("ended"), drainOf("lasting"))
 	backup := l.View()
