@@ -18,7 +18,7 @@ func TestRegister(t *testing.T) {
 		flags []string
 		file  string // content, in HCL
 		want  clitest.Want
-		// requested holds the expected JSON body of each request.
+		// requested holds the expected JSON body of each request, sorted by instance ID.
 		requested []string
 		token     string
 	}{
@@ -40,9 +40,9 @@ func TestRegister(t *testing.T) {
 				check { id = "alive" ttl = "1m30s" }
 			}`,
 			requested: []string{
+				`{"Name":"db","ID":"db-1","Checks":[{"CheckID":"alive","TTL":"1m30s","H2PingUseTLS":false}]}`,
 				`{"Name":"web","ID":"web","Port":80,"Weights":{"Passing":5,"Warning":2},"Checks":[{"HTTP":"http://127.0.0.1/","Interval":"10s",
 					"Timeout":"2s","OutputMaxSize":100,"DisableRedirects":true,"H2PingUseTLS":false}]}`,
-				`{"Name":"db","ID":"db-1","Checks":[{"CheckID":"alive","TTL":"1m30s","H2PingUseTLS":false}]}`,
 			}},
 		{name: "with a token of its own", want: clitest.Want{Out: "Registered service: web\n"}, token: "own",
 			file: `service { name = "web" token = "own" }`, requested: []string{`{"Name":"web"}`}},
@@ -83,6 +83,7 @@ func TestRegister(t *testing.T) {
 			if len(told) != len(test.requested) {
 				t.Fatalf("the agent was told %q, want %d registrations", told, len(test.requested))
 			}
+			slices.SortFunc(told, func(a, b clitest.Request) int { return strings.Compare(a.Body, b.Body) }) // they arrive in any order
 			for i, requested := range test.requested {
 				if told[i].Line != registerPath {
 					t.Errorf("the agent was asked %q", told[i].Line)
