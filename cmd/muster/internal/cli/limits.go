@@ -8,9 +8,12 @@ const (
 	// for values.
 	MaxData = 64 << 20
 	// Concurrency is the number of requests that a command sends to an agent at a time, if it needs
-	// one request for each of many objects. It is well below an agent's default limit of connections
-	// for one client.
-	Concurrency = 32
+	// one request for each of many objects. It is small, because the command shares the agent's
+	// limit of connections with all other clients on its host.
+	Concurrency = 8
+	// overloadPause is how long [ForEach] waits before it repeats a call, so that a rate limit admits
+	// requests again.
+	overloadPause = time.Second
 	// maxTokenFile is the maximum size of a token file in bytes.
 	maxTokenFile = 64 << 10
 	// maxErrorBody is the maximum number of bytes read from an error response.

@@ -2,38 +2,59 @@ package cli
 
 import (
 	"bytes"
-	"cmp"
-	"slices"
 	"sync"
+	"time"
 )
 
-// ForEach calls f for each item. It makes up to limit calls at a time, so that a command with one
-// request for each item does not wait for each round trip in turn. limit should not exceed
-// [Concurrency].
+// ForEach calls f for each item, and stops at the first error. It makes up to limit calls at a time,
+// so that a command with one request for each item does not wait for each round trip in turn. limit
+// should not exceed [Concurrency]. With a limit of 1, f receives streams itself, and can therefore
+// interact with a terminal.
 //
-// What f prints to its streams appears in the order of the items. After a call has failed, ForEach
-// lets the running calls finish and starts no others. It returns the error of the first item that
-// failed. With a limit of 1, f receives streams itself, and can therefore interact with a terminal.
+// A call can fail only because it ran beside others, for example at the agent's rate limit or its
+// limit of connections. ForEach therefore repeats such a call after a pause, and makes all further
+// calls one by one. f must be safe to repeat.
+//
+// What f prints appears in the order of the items, except that repeated calls print later.
 func ForEach[T any](streams Streams, items []T, limit int, f func(Streams, *T) error) error {
-	for group := range slices.Chunk(items, limit) {
-		outputs := make([]struct{ out, err bytes.Buffer }, len(group))
-		errs := make([]error, len(group))
-		var calls sync.WaitGroup
-		for i := range group {
-			own := streams
-			if i > 0 { // the first call's output has nothing to wait for
-				own.Out, own.Err = &outputs[i].out, &outputs[i].err
-			}
-			calls.Go(func() { errs[i] = f(own, &group[i]) })
-		}
-		calls.Wait()
-		for i := range outputs {
-			_, _ = outputs[i].out.WriteTo(streams.Out) // [Run] reports a failed write
-			_, _ = outputs[i].err.WriteTo(streams.Err)
-		}
-		if err := cmp.Or(errs...); err != nil {
+	var pending []*T
+	for len(pending) == 0 && min(limit, len(items)) > 1 {
+		n := min(limit, len(items))
+		pending, items = callTogether(streams, items[:n], f), items[n:]
+	}
+	if len(pending) > 0 {
+		time.Sleep(overloadPause)
+	}
+	for i := range items {
+		pending = append(pending, &items[i])
+	}
+	for _, item := range pending {
+		if err := f(streams, item); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// callTogether calls f for all items at the same time, and returns the items for which it failed.
+func callTogether[T any](streams Streams, items []T, f func(Streams, *T) error) (failed []*T) {
+	results := make([]struct {
+		out, warnings bytes.Buffer
+		err           error
+	}, len(items))
+	var calls sync.WaitGroup
+	for i := range items {
+		own := streams
+		own.Out, own.Err = &results[i].out, &results[i].warnings
+		calls.Go(func() { results[i].err = f(own, &items[i]) })
+	}
+	calls.Wait()
+	for i := range results {
+		_, _ = results[i].out.WriteTo(streams.Out) // [Command.Run] reports a failed write
+		_, _ = results[i].warnings.WriteTo(streams.Err)
+		if results[i].err != nil {
+			failed = append(failed, &items[i])
+		}
+	}
+	return failed
 }

@@ -86,3 +86,14 @@ func TestDefinitionsThatDependOnTheirOrderAreSentOneByOne(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckIDMovesToALaterService(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t)
+	register := func(text string) clitest.Result {
+		return runLine("", "services", "register", "-http-addr="+a.HTTP, "-replace-checks", clitest.WriteFile(t, "s.hcl", text))
+	}
+	register(`service { name = "a"  check { id = "c"  ttl = "1h" } }`).Check(t, clitest.Want{Out: "Registered service: a\n"})
+	register(`service { name = "a" }  service { name = "b"  check { id = "c"  ttl = "1h" } }  service { name = "d" }`).
+		Check(t, clitest.Want{Out: "Registered service: a\nRemoved check: c\nRegistered service: b\nRegistered service: d\n"})
+}

@@ -112,6 +112,9 @@ func (r *registerRunner) Run(streams cli.Streams, files []string) error {
 		return err
 	}
 	limit := all.concurrency()
+	if r.replaceChecks {
+		limit = 1 // a later service may take the ID of a check that an earlier one gives up
+	}
 	// Register node checks before the services. Otherwise a new instance could get traffic although
 	// a node check fails.
 	if err := registerChecks(streams, client, all.checks, limit); err != nil {
