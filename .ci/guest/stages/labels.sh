@@ -1,7 +1,8 @@
 # configs/compose-labels.yaml with the manual's commands, while a client calls every address that DNS returns.
 # Then an agent on the guest itself reads Docker through a read-only proxy, and a second host calls a published port.
 
-lookup() { dig @10.54.0.254 +short +tries=1 +time=2 "$1.service.consul" | sed '/^[0-9.]*$/!d' | sort | xargs; }
+# lookup avoids xargs, which writes an error to the client's log if the client is killed during a lookup.
+lookup() { dig @10.54.0.254 +short +tries=1 +time=2 "$1.service.consul" | sed '/^[0-9.]*$/!d' | sort | paste -sd ' '; }
 addresses() { docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "${@/#/labels-}" | sort | xargs; }
 manual() { manual_command 'Services from labels' "$1"; }
 enter() {
