@@ -11,16 +11,20 @@ import (
 // should not exceed [Concurrency]. With a limit of 1, f receives streams itself, and can therefore
 // interact with a terminal.
 //
-// A call can fail only because it ran beside others, for example at the agent's rate limit or its
-// limit of connections. ForEach therefore repeats such a call after a pause, and makes all further
-// calls one by one. f must be safe to repeat.
+// The agent may reject a call merely because it ran beside others, at a rate limit or a limit of
+// connections. ForEach therefore repeats such a call after a pause, and makes all further calls one
+// by one. It repeats a call only if [IsDefiniteFailure] is true for the error.
 //
 // What f prints appears in the order of the items, except that repeated calls print later.
 func ForEach[T any](streams Streams, items []T, limit int, f func(Streams, *T) error) error {
 	var pending []*T
 	for len(pending) == 0 && min(limit, len(items)) > 1 {
 		n := min(limit, len(items))
-		pending, items = callTogether(streams, items[:n], f), items[n:]
+		rejected, err := callTogether(streams, items[:n], f)
+		if err != nil {
+			return err
+		}
+		pending, items = rejected, items[n:]
 	}
 	if len(pending) > 0 {
 		time.Sleep(overloadPause)
@@ -36,8 +40,9 @@ func ForEach[T any](streams Streams, items []T, limit int, f func(Streams, *T) e
 	return nil
 }
 
-// callTogether calls f for all items at the same time, and returns the items for which it failed.
-func callTogether[T any](streams Streams, items []T, f func(Streams, *T) error) (failed []*T) {
+// callTogether calls f for all items at the same time. It returns the items whose calls have
+// certainly had no effect, and the first error of any other call.
+func callTogether[T any](streams Streams, items []T, f func(Streams, *T) error) (rejected []*T, err error) {
 	results := make([]struct {
 		out, warnings bytes.Buffer
 		err           error
@@ -52,9 +57,11 @@ func callTogether[T any](streams Streams, items []T, f func(Streams, *T) error) 
 	for i := range results {
 		_, _ = results[i].out.WriteTo(streams.Out) // [Command.Run] reports a failed write
 		_, _ = results[i].warnings.WriteTo(streams.Err)
-		if results[i].err != nil {
-			failed = append(failed, &items[i])
+		if IsDefiniteFailure(results[i].err) {
+			rejected = append(rejected, &items[i])
+		} else if err == nil {
+			err = results[i].err
 		}
 	}
-	return failed
+	return rejected, err
 }

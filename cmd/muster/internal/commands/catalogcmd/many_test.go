@@ -97,3 +97,14 @@ func TestCheckIDMovesToALaterService(t *testing.T) {
 	register(`service { name = "a" }  service { name = "b"  check { id = "c"  ttl = "1h" } }  service { name = "d" }`).
 		Check(t, clitest.Want{Out: "Registered service: a\nRemoved check: c\nRegistered service: b\nRegistered service: d\n"})
 }
+
+func TestDeregisterCheckThatHasJustDisappeared(t *testing.T) {
+	t.Parallel()
+	stub := clitest.NewAgent(t, map[string]clitest.Response{
+		"GET /v1/agent/checks":              {Body: `{"c0": {}, "c1": {}}`},
+		"PUT /v1/agent/check/deregister/c1": {},
+	})
+	file := clitest.WriteFile(t, "c.hcl", numbered(2, `check { id = "c#"  name = "c"  ttl = "1h" }  `))
+	runLine("", "services", "deregister", "-http-addr="+stub.Address(), file).
+		Check(t, clitest.Want{Out: "Deregistered node check: c1\n", Err: `the node check "c0" is not registered`})
+}

@@ -88,8 +88,10 @@ type removal struct {
 	err     error
 }
 
-func (r removal) isAbsent() bool {
-	status, _ := errors.AsType[api.StatusError](r.err)
+func (r removal) isAbsent() bool { return isNotFound(r.err) }
+
+func isNotFound(err error) bool {
+	status, _ := errors.AsType[api.StatusError](err)
 	return status.Code == http.StatusNotFound
 }
 
@@ -126,14 +128,20 @@ func deregisterChecks(streams cli.Streams, agent *api.Agent, checks []check.Defi
 		}
 	}
 	return cli.ForEach(streams, checks, limit, func(streams cli.Streams, d *check.Definition) error {
-		if c := visible[d.Token][d.ID]; c == nil || c.ServiceID != d.ServiceID {
+		var err error
+		c := visible[d.Token][d.ID]
+		isListed := c != nil && c.ServiceID == d.ServiceID
+		if isListed {
+			err = agent.CheckDeregisterOpts(d.ID, &api.QueryOptions{Token: d.Token})
+		}
+		switch {
+		case !isListed || isNotFound(err): // another client may have removed the check meanwhile
 			fmt.Fprintf(streams.Err, "Warning: the %s %q is not registered, or the token cannot read it\n", checkNoun(*d), d.ID)
-			return nil
-		}
-		if err := agent.CheckDeregisterOpts(d.ID, &api.QueryOptions{Token: d.Token}); err != nil {
+		case err != nil:
 			return failure(d, err)
+		default:
+			fmt.Fprintf(streams.Out, "Deregistered %s: %s\n", checkNoun(*d), d.ID)
 		}
-		fmt.Fprintf(streams.Out, "Deregistered %s: %s\n", checkNoun(*d), d.ID)
 		return nil
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -30,6 +31,8 @@ type execNodes struct {
 	seen        map[string]bool // keys already processed
 	all         map[string]*execNode
 	lastArrival time.Time // when a node last joined all; initially the start time
+	// concurrency is the number of keys to read at a time.
+	concurrency atomic.Int32
 	// writeErr is the first error from writing the nodes' output to standard output.
 	writeErr error
 }
@@ -53,6 +56,7 @@ func (r *execRunner) follow(streams cli.Streams, session *lockSession, root stri
 	streams.Out = cli.Verbatim(streams.Out)
 	nodes := &execNodes{Streams: streams, verbose: r.verbose, terminal: cli.IsTerminal(streams.Out), client: session.client,
 		root: root, seen: map[string]bool{}, all: map[string]*execNode{}, lastArrival: time.Now()}
+	nodes.concurrency.Store(cli.Concurrency)
 	options := r.connection.QueryOptions().WithContext(session.ctx)
 	for {
 		options.WaitTime = nodes.wait(r.wait)
@@ -129,9 +133,12 @@ func (n *execNodes) poll(options *api.QueryOptions) (index uint64, err error) {
 	}
 	read := (&api.QueryOptions{AllowStale: options.AllowStale}).WithContext(options.Context())
 	for group := range slices.Chunk(append(others, exits...), cli.Concurrency) {
-		err := cli.ForEach(n.Streams, group, cli.Concurrency, func(_ cli.Streams, key *execKey) (err error) {
+		err := cli.ForEach(n.Streams, group, int(n.concurrency.Load()), func(_ cli.Streams, key *execKey) (err error) {
 			if key.kind == "out" || key.kind == "exit" {
 				key.pair, _, err = n.client.KV().Get(key.name, read)
+			}
+			if err != nil {
+				n.concurrency.Store(1) // or each group would reach the agent's limit again
 			}
 			return err
 		})
