@@ -1,7 +1,9 @@
 package discovery_test
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/integration"
+	"github.com/muster-sd/muster/agent/cluster/recovery"
 	"github.com/muster-sd/muster/agent/process/datadir"
 )
 
@@ -90,6 +93,54 @@ func TestRecoveryWithASlowClock(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A former server returns while another one is stopping, which an unfinished HTTP request delays. The
+// two must not elect a leader. The second server would then no longer stop, because the first cannot
+// confirm the outage any more.
+func TestStoppingFormerServerElectsNoLeader(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		dirs := map[string]string{"s1": t.TempDir(), "s2": t.TempDir(), "s3": t.TempDir()}
+		c := agenttest.StartCluster(t, 3, 0, agenttest.Each(func(name string) []agenttest.Option {
+			return []agenttest.Option{agenttest.OnDisk(dirs[name]), agenttest.HCL("performance { raft_multiplier = 1 }")}
+		}))
+		recovered, first, second := c.Servers[0], c.Servers[1], c.Servers[2]
+		peers := fmt.Sprintf(`[{"id": %q, "address": %q}]`, recovered.NodeID(), recovered.ServerAddr())
+		time.Sleep(time.Minute)
+		stopAgents(t, c.Servers...)
+		time.Sleep(time.Minute)
+		if err := os.WriteFile(filepath.Join(dirs["s1"], "raft", "peers.json"), []byte(peers), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		recovered.Renew(agenttest.HCL("bootstrap_expect = 0"))
+		integration.AwaitResponse(t, recovered, "PUT /v1/kv/recovered", 200, "true")
+
+		first.Rerun()
+		body, unfinished := io.Pipe()
+		defer unfinished.Close()
+		go func() { _, _, _ = first.Do(t.Context(), "PUT", "/v1/kv/slow", body) }()
+		for deadline := time.Now().Add(time.Minute); !recovery.Dir(filepath.Join(dirs["s2"], "raft")).Replaced(); time.Sleep(10 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatal("the first server has not noticed the recovery")
+			}
+		}
+		second.Rerun()
+		time.Sleep(time.Minute)
+		for _, a := range []*agenttest.Agent{first, second} {
+			if a.Running() {
+				t.Fatalf("%s is still running", a.Name)
+			}
+			if _, isReplaced := errors.AsType[*recovery.ReplacedError](a.Wait()); !isReplaced || strings.Count(a.Wait().Error(), " failed: ") != 1 {
+				t.Errorf("%s has stopped with: %v", a.Name, a.Wait())
+			}
+			// Follow the error's advice.
+			if err := os.RemoveAll(filepath.Join(dirs[a.Name], "raft")); err != nil {
+				t.Fatal(err)
+			}
+			a.Rerun()
+			integration.AwaitResponse(t, a, "GET /v1/kv/recovered", 200, "")
+		}
+	})
 }
 
 func TestTokenIsDatedByItsOwnCreation(t *testing.T) {

@@ -46,19 +46,22 @@ func TestRecoveredPrimary(t *testing.T) {
 	}
 	f.awaitResponse(t, first, "/v1/operator/autopilot/health", "FailureTolerance:1")
 
-	// The former servers return. They find that a recovery has replaced their cluster, and stop. One
-	// of them has been upgraded meanwhile.
-	f.old.Servers[2].Binary = first.Binary
-	for _, s := range f.old.Servers {
-		s.Start(t)
-	}
-	for _, s := range f.old.Servers {
-		eventually(t, recoveryLimit, "a former server stops", func(context.Context) error {
-			if !strings.Contains(s.Output(), "was replaced by a recovery") {
-				return errors.New("it has not logged that")
-			}
-			return nil
-		})
+	// The former servers return. They find that a recovery has replaced their cluster, and stop. The
+	// first one returns alone, because a stopping server of release 0.16 still votes, which can keep
+	// another server running. The other two have been upgraded meanwhile, and are a quorum.
+	f.old.Servers[1].Binary, f.old.Servers[2].Binary = first.Binary, first.Binary
+	for _, returning := range [][]*proctest.Agent{f.old.Servers[:1], f.old.Servers[1:]} {
+		for _, s := range returning {
+			s.Start(t)
+		}
+		for _, s := range returning {
+			eventually(t, recoveryLimit, "a former server stops", func(context.Context) error {
+				if !strings.Contains(s.Output(), "was replaced by a recovery") {
+					return errors.New("it has not logged that")
+				}
+				return nil
+			})
+		}
 	}
 	f.awaitInUse(t, "beside-the-old", f.users)
 	expectDenied(t, leaked, f.users)
