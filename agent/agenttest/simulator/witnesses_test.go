@@ -58,17 +58,27 @@ func refusalStory(start impostor, end func(r *recoveries, others []*server)) fun
 		if r.seed%2 == 0 {
 			r.restartClient()
 		}
+		var explanations string
 		for _, c := range r.clients {
-			r.awaitRefusal(c, reason)
+			explanations += r.awaitRefusal(c, reason)
 			r.expectRefusalDiagnosis(c, reason)
 		}
-		r.expectRefusalDiagnosis(pick(r.rand, others...), reason)
+		// A server that no client agent has met does not know about the refusal.
+		refused := slices.DeleteFunc(slices.Clone(others), func(s *server) bool {
+			return !strings.Contains(explanations, "refuses the server at "+s.address(8301))
+		})
+		if len(refused) == 0 {
+			r.fail("the client agents name none of the servers: %s", explanations)
+			return
+		}
+		r.expectRefusalDiagnosis(pick(r.rand, refused...), reason)
 		end(r, others)
 	}
 }
 
-// awaitRefusal waits until the error of a write explains the refusal. No write may succeed.
-func (r *recoveries) awaitRefusal(c *server, reason string) {
+// awaitRefusal waits until the error of a write explains the refusal, and returns that error's text.
+// No write may succeed.
+func (r *recoveries) awaitRefusal(c *server, reason string) (explanation string) {
 	r.await(c.name+" explains its refusal", 2*convergeTime, func() error {
 		ctx, cancel := context.WithTimeout(r.ctx, 10*time.Second)
 		defer cancel()
@@ -82,8 +92,10 @@ func (r *recoveries) awaitRefusal(c *server, reason string) {
 				return err
 			}
 		}
+		explanation = err.Error()
 		return nil
 	})
+	return explanation
 }
 
 // expectRefusalDiagnosis checks that the doctor names the refusal first, and does not blame the
