@@ -122,9 +122,15 @@ func (s *mixedService) isStandby(i int) bool {
 	return s.hasStandbys() && (rule < 0 || s.policy.Weights[rule].Percent == 0)
 }
 
+// isInService reports whether no drain, maintenance mode or rule with weight 0 excludes an instance.
+func (s *mixedService) isInService(i int) bool {
+	rule := s.policy.Match(&s.instances[i])
+	return s.states[i] == "" && (rule < 0 || !s.policy.Weights[rule].Drains())
+}
+
 func (s *mixedService) hasHealthyStandby() bool {
 	for i, status := range s.statuses {
-		if s.isStandby(i) && status != Critical && s.states[i] == "" {
+		if s.isStandby(i) && status != Critical && s.isInService(i) {
 			return true
 		}
 	}
@@ -135,7 +141,7 @@ func (s *mixedService) hasHealthyStandby() bool {
 func (s *mixedService) isBelowThreshold() bool {
 	counted, healthy := 0, 0
 	for i, status := range s.statuses {
-		if rule := s.policy.Match(&s.instances[i]); s.states[i] != "" || (rule >= 0 && s.policy.Weights[rule].Drains()) {
+		if !s.isInService(i) {
 			continue
 		}
 		if counted++; status != Critical {
