@@ -95,9 +95,10 @@ func TestRecoveryWithASlowClock(t *testing.T) {
 	}
 }
 
-// A former server returns while another one is stopping, which an unfinished HTTP request delays. The
-// two must not elect a leader. The second server would then no longer stop, because the first cannot
-// confirm the outage any more.
+// One former server is stopping, and an unfinished HTTP request delays its exit. A second former
+// server starts meanwhile. If the two elected a leader, the second server would stop only after
+// another server had confirmed the outage. The stopping server no longer confirms it, so the second
+// server would keep running.
 func TestStoppingFormerServerElectsNoLeader(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		dirs := map[string]string{"s1": t.TempDir(), "s2": t.TempDir(), "s3": t.TempDir()}

@@ -31,8 +31,8 @@ func (u *upload) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// status returns the line for [cli.Streams.Progress]. The servers report nothing while they work,
-// which takes longer than the upload, so the line includes the elapsed time.
+// status returns the line for [cli.Streams.Progress]. After the upload, the servers report nothing
+// until they have finished. The line includes the elapsed time, so that it keeps changing meanwhile.
 func (u *upload) status() string {
 	size, elapsed := cli.ByteSize(u.sent.Load()), time.Since(u.began).Round(time.Second)
 	if u.complete.Load() {
