@@ -58,27 +58,17 @@ func refusalStory(start impostor, end func(r *recoveries, others []*server)) fun
 		if r.seed%2 == 0 {
 			r.restartClient()
 		}
-		var explanations string
 		for _, c := range r.clients {
-			explanations += r.awaitRefusal(c, reason)
+			r.awaitRefusal(c, reason)
 			r.expectRefusalDiagnosis(c, reason)
 		}
-		// A server that no client agent has met does not know about the refusal.
-		refused := slices.DeleteFunc(slices.Clone(others), func(s *server) bool {
-			return !strings.Contains(explanations, "refuses the server at "+s.address(8301))
-		})
-		if len(refused) == 0 {
-			r.fail("the client agents name none of the servers: %s", explanations)
-			return
-		}
-		r.expectRefusalDiagnosis(pick(r.rand, refused...), reason)
+		r.expectRefusalDiagnosis(pick(r.rand, others...), reason)
 		end(r, others)
 	}
 }
 
-// awaitRefusal waits until the error of a write explains the refusal, and returns that error's text.
-// No write may succeed.
-func (r *recoveries) awaitRefusal(c *server, reason string) (explanation string) {
+// awaitRefusal waits until the error of a write explains the refusal. No write may succeed.
+func (r *recoveries) awaitRefusal(c *server, reason string) {
 	r.await(c.name+" explains its refusal", 2*convergeTime, func() error {
 		ctx, cancel := context.WithTimeout(r.ctx, 10*time.Second)
 		defer cancel()
@@ -92,10 +82,8 @@ func (r *recoveries) awaitRefusal(c *server, reason string) (explanation string)
 				return err
 			}
 		}
-		explanation = err.Error()
 		return nil
 	})
-	return explanation
 }
 
 // expectRefusalDiagnosis checks that the doctor names the refusal first, and does not blame the
@@ -111,11 +99,10 @@ func (r *recoveries) expectRefusalDiagnosis(at *server, reason string) {
 			return err
 		}
 		for i, f := range d.Findings {
-			// A client agent that has met only another of these servers is no refuser of this one.
 			misleads := slices.Contains([]string{"cannot-join", "gossip-link", "no-report", "no-server", "node-failed"}, f.Kind) &&
 				slices.ContainsFunc([]string{"c1", "c2"}, func(name string) bool {
-					names := regexp.MustCompile(`\b` + name + `\b`).MatchString
-					return (name == at.name || names(d.Findings[0].Summary)) && (f.Node == name || names(f.Summary))
+					isExamined := name == at.name || !slices.Contains(r.clients, at)
+					return isExamined && (f.Node == name || regexp.MustCompile(`\b`+name+`\b`).MatchString(f.Summary))
 				})
 			if misleads || (i == 0) != (f.Kind == "server-refused") {
 				return errors.New(got.body)

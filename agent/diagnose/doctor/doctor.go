@@ -190,7 +190,7 @@ func (d *Doctor) examine(ctx context.Context, f *findings, token string, caller 
 func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey func() results) apitype.Diagnosis {
 	o, caller := mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}, f.caller
 	f.examiner, f.view = d.Node, d.Inspector.Machine.View()
-	refusers := d.Responder.Refusers()
+	refusers := refusingAgents{d.Node, d.Responder.Refusers()}
 	var probes sync.WaitGroup
 	f.servers.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
 	if isRecovery(caller) {
@@ -201,9 +201,9 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 		history := d.Inspector.Machine.History()
 		records, _ := history.Since(history.Oldest())
 		probes.Go(func() {
-			members := withoutRefusers(d.Inspector.Members.Members(), refusers)
-			surveyed := survey()
-			surveyed.members = withoutRefusers(surveyed.members, refusers)
+			members, surveyed := d.Inspector.Members.Members(), survey()
+			refusers = refusers.withReported(surveyed)
+			members, surveyed.members = refusers.removeFrom(members), refusers.removeFrom(surveyed.members)
 			f.checkMembers(members, surveyed.tested)
 			f.checkAgents(surveyed.members, surveyed)
 			f.skipNewcomers(members, surveyed.members)

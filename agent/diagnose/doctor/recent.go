@@ -48,7 +48,7 @@ func (c *collection) alarms() map[alarm]bool {
 				all[alarm{node: node, kind: f.Kind}] = true
 			}
 		}
-		if r.Unfinished || r.Tokens.Untested || r.Cache.Stale+len(r.Cache.Held)+r.RejectedCount > 0 || r.JoinError != "" {
+		if r.Unfinished || r.Tokens.Untested || r.Cache.Stale+len(r.Cache.Held)+r.RejectedCount+len(r.RefusingAgents) > 0 || r.JoinError != "" {
 			all[alarm{node: node, to: node}] = true
 		}
 	}

@@ -96,14 +96,7 @@ func (d *Doctor) ShareRemovals(ctx context.Context) error {
 // fitIntoReport returns as many removals as fit into a report: first the lost services, and otherwise the newest.
 func fitIntoReport(all []overview.Removal) []overview.Removal {
 	slices.SortStableFunc(all, overview.MostRelevantAt(time.Now().UnixMilli()))
-	size := 0
-	for i, r := range all {
-		text, _ := json.Marshal(r) // strings and numbers always encode
-		if size += len(text) + 1; size > maxRemovalsBytes {
-			return all[:i]
-		}
-	}
-	return all
+	return firstWithin(all, maxRemovalsBytes)
 }
 
 // isOutage reports whether a removal counts as an outage if clients still look the service up. An

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/cluster/witness"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/local"
@@ -58,6 +59,9 @@ type Report struct {
 	Links    []Link    `json:",omitempty"`
 	Faults   []Fault   `json:",omitempty"`
 	Refusals []Refusal `json:",omitempty"`
+	// RefusingAgents lists the client agents that have told a server that they refuse it. A long list
+	// is truncated.
+	RefusingAgents []witness.Refuser `json:",omitempty"`
 	// OtherClusters lists one server of each other cluster that the agent has recently been in
 	// contact with.
 	OtherClusters []gossip.ForeignServer `json:",omitempty"`
@@ -121,14 +125,23 @@ func (r *Report) trim() {
 	for i, fault := range r.Faults {
 		r.Faults[i].Detail = shorten(fault.Detail)
 	}
-	// Measure the encoded size, because JSON escaping can multiply the length of text that came
-	// from a client.
-	for ; len(r.Faults) > 0; r.Faults = r.Faults[:len(r.Faults)-1] {
-		if body, _ := json.Marshal(r.Faults); len(body) <= maxReportBytes/3 {
-			break
+	r.Faults = firstWithin(r.Faults, maxReportBytes/3)
+	r.OmittedFaults = found - countAlarms(r.Faults)
+	r.RefusingAgents = firstWithin(r.RefusingAgents, maxReportBytes/4)
+}
+
+// firstWithin returns the longest prefix of list that takes at most maxBytes as a JSON array. It
+// measures the encoded size, because JSON escaping can multiply the length of text that came from a
+// client.
+func firstWithin[T any](list []T, maxBytes int) []T {
+	size := len("[")
+	for i, item := range list {
+		body, _ := json.Marshal(item)
+		if size += len(body) + len(","); size > maxBytes {
+			return list[:i]
 		}
 	}
-	r.OmittedFaults = found - countAlarms(r.Faults)
+	return list
 }
 
 // countAlarms returns the number of errors and warnings.

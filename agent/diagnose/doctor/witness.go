@@ -28,39 +28,62 @@ func (d *Doctor) examineRefusing(ctx context.Context, f *findings, token string,
 	return f.diagnosis()
 }
 
-// checkRefusers reports the client agents that refuse this server. Those agents ignore this server's
-// gossip, which looks like a fault of the network, or like a failed join. checkRefusers removes such
-// findings, so the caller must wait for all other checks first.
-func (f *findings) checkRefusers(refusers []witness.Refuser) {
-	if len(refusers) == 0 {
+// refusingAgents lists the client agents that refuse this cluster's servers. Those agents ignore the
+// gossip of all these servers, which looks like a fault of the network, or like a failed join.
+type refusingAgents struct {
+	// server names a server that the agents have told of their refusal. If there are no agents, it
+	// names the examining server.
+	server string
+	agents []witness.Refuser
+}
+
+// withReported adds the agents in the other servers' reports to the examining server's own list. An
+// agent tells only the servers that it has met, and may never meet the examining server.
+func (r refusingAgents) withReported(s results) refusingAgents {
+	examiner := r.server
+	for _, m := range s.members {
+		// The examining server's report can be older than its own list.
+		if reported := s.reports[m.Name].RefusingAgents; m.IsServer() && m.Name != examiner && len(reported) > 0 {
+			if len(r.agents) == 0 {
+				r.server = m.Name
+			}
+			r.agents = slices.Concat(r.agents, reported)
+		}
+	}
+	return r
+}
+
+// removeFrom returns a copy of members without the refusing agents.
+func (r refusingAgents) removeFrom(members []gossip.Member) []gossip.Member {
+	refuses := map[string]bool{}
+	for _, agent := range r.agents {
+		refuses[agent.Name] = true
+	}
+	return slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return refuses[m.Name] && !m.IsServer() })
+}
+
+// checkRefusers reports the refusing agents, and removes the findings that their refusal causes.
+// The caller must therefore wait for all other checks first.
+func (f *findings) checkRefusers(r refusingAgents) {
+	if len(r.agents) == 0 {
 		return
 	}
 	refuses, command := map[string]bool{}, "muster join ADDRESS"
 	var names []string
-	for _, r := range refusers {
-		if refuses[r.Name] = true; f.sees(acl.Node, r.Name) {
-			names, command = append(names, r.Name), r.Command()
+	for _, agent := range r.agents {
+		if refuses[agent.Name] = true; f.sees(acl.Node, agent.Name) {
+			names, command = append(names, agent.Name), agent.Command()
 		}
 	}
 	f.found = slices.DeleteFunc(f.found, func(finding apitype.Finding) bool {
 		return finding.Kind == kindCannotJoin.code && refuses[finding.Node]
 	})
 	maps.DeleteFunc(f.agentNotes, func(n apitype.Note, _ []string) bool { return n.Check == checkLog })
-	summary := fmt.Sprintf("Client agents refuse server %s %s", f.examiner, refusers[0].Explanation())
-	if slices.Sort(names); len(names) > 0 {
+	summary := fmt.Sprintf("Client agents refuse server %s %s", r.server, r.agents[0].Explanation())
+	if len(names) > 0 {
 		summary += ": " + nameList(names)
 	}
-	f.addCause(apitype.Finding{Kind: kindRefusedServer.code, Node: f.examiner, Summary: summary + ".", Command: command, RunOn: f.examiner,
+	f.addCause(apitype.Finding{Kind: kindRefusedServer.code, Node: r.server, Summary: summary + ".", Command: command, RunOn: r.server,
 		Fix: fmt.Sprintf(`If the agents' former servers can return, stop this cluster's servers, and start the former ones. If they are gone for good, `+
-			`run "muster join" on server %s, with the address of any client agent. See %s.`, f.examiner, refusalProcedure)})
-}
-
-// withoutRefusers returns a copy of members without the client agents that refuse this server.
-// Those agents ignore this server's gossip, which would look like a fault of the network.
-func withoutRefusers(members []gossip.Member, refusers []witness.Refuser) []gossip.Member {
-	refuses := map[string]bool{}
-	for _, r := range refusers {
-		refuses[r.Name] = true
-	}
-	return slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return refuses[m.Name] && !m.IsServer() })
+			`run "muster join" on server %s, with the address of any client agent. See %s.`, r.server, refusalProcedure)})
 }
