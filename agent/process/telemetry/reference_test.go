@@ -19,7 +19,7 @@ const referenceFile = "../../../docs/reference/metrics-reference.md"
 
 const referenceIntroduction = `# Metrics reference
 
-<!-- Generated from agent/process/telemetry by: go test ./agent/telemetry -run Reference -update -->
+<!-- Generated from agent/process/telemetry by: go test ./agent/process/telemetry -run Reference -update -->
 
 This page lists the metrics that an agent can report. [Monitoring](../operations/monitoring.md) explains how to collect them, and which ones to alert on.
 
