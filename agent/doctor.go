@@ -40,7 +40,7 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 			})
 		}
 		if s.replica != nil {
-			r.Shared, r.RefusingAgents = v.member.Problems(), v.responder.Refusers()
+			r.Shared, r.RefusedBy = v.member.Problems(), doctor.ReportRefusers(v.responder.Refusers())
 			// Only the server with the lowest memory limit reports the data size, because that
 			// server's limit restricts the whole cluster.
 			if own, lowest := v.inspector.MemoryLimits(); own.Bytes == lowest.Bytes {

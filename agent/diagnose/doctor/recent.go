@@ -48,7 +48,7 @@ func (c *collection) alarms() map[alarm]bool {
 				all[alarm{node: node, kind: f.Kind}] = true
 			}
 		}
-		if r.Unfinished || r.Tokens.Untested || r.Cache.Stale+len(r.Cache.Held)+r.RejectedCount+len(r.RefusingAgents) > 0 || r.JoinError != "" {
+		if r.Unfinished || r.Tokens.Untested || r.Cache.Stale+len(r.Cache.Held)+r.RejectedCount > 0 || r.JoinError != "" {
 			all[alarm{node: node, to: node}] = true
 		}
 	}
@@ -58,10 +58,11 @@ func (c *collection) alarms() map[alarm]bool {
 // isOutdated reports whether a finished survey should be repeated early. That is the case if it
 // found a new problem, if a member's status has changed since it began, or if a service lost its
 // last instance too recently to tell whether clients still need it. A new problem may have been
-// temporary, for example because an agent was restarting just then.
+// temporary, for example because an agent was restarting just then. A survey that found refusing
+// agents is repeated early too, because a refusal can end without a change of any member's status.
 func (c *collection) isOutdated(members []gossip.Member, removals []overview.Removal) bool {
 	_, early := c.callersOf(removals)
-	return c.tentative || len(early) > 0 ||
+	return c.tentative || len(early) > 0 || c.foundRefusal() ||
 		slices.ContainsFunc(members, func(m gossip.Member) bool { return time.Since(m.Since) < time.Since(c.started) }) ||
 		slices.ContainsFunc(removals, func(r overview.Removal) bool { return c.began.Sub(time.UnixMilli(r.Time)) < 2*lookupGrace })
 }

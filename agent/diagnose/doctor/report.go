@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/certs"
-	"github.com/muster-sd/muster/agent/cluster/witness"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/local"
@@ -59,9 +58,8 @@ type Report struct {
 	Links    []Link    `json:",omitempty"`
 	Faults   []Fault   `json:",omitempty"`
 	Refusals []Refusal `json:",omitempty"`
-	// RefusingAgents lists the client agents that have told a server that they refuse it. A long list
-	// is truncated.
-	RefusingAgents []witness.Refuser `json:",omitempty"`
+	// RefusedBy describes the client agents that have told a server that they refuse it.
+	RefusedBy RefusedBy `json:",omitzero"`
 	// OtherClusters lists one server of each other cluster that the agent has recently been in
 	// contact with.
 	OtherClusters []gossip.ForeignServer `json:",omitempty"`
@@ -127,7 +125,7 @@ func (r *Report) trim() {
 	}
 	r.Faults = firstWithin(r.Faults, maxReportBytes/3)
 	r.OmittedFaults = found - countAlarms(r.Faults)
-	r.RefusingAgents = firstWithin(r.RefusingAgents, maxReportBytes/4)
+	r.RefusedBy.Names = firstWithin(r.RefusedBy.Names, maxReportBytes/4)
 }
 
 // firstWithin returns the longest prefix of list that takes at most maxBytes as a JSON array. It

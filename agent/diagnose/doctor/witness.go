@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 
 	"github.com/muster-sd/muster/agent/cluster/witness"
@@ -37,13 +38,52 @@ type refusingAgents struct {
 	agents []witness.Refuser
 }
 
+// RefusedBy is the part of a server's [Report] that lists the refusing agents. It has the details of
+// only one refusal, so that the names of about a thousand agents fit into the report.
+type RefusedBy struct {
+	Names []string
+	// First is the refusal of the first agent in Names.
+	First witness.Refusal
+}
+
+// ReportRefusers converts a server's list of refusing agents for its report.
+func ReportRefusers(agents []witness.Refuser) (out RefusedBy) {
+	for _, agent := range agents {
+		out.Names, out.First = append(out.Names, agent.Name), agents[0].Refusal
+	}
+	return out
+}
+
+// foundRefusal reports whether a server's report in a finished survey names a refusing agent.
+func (s results) foundRefusal() bool {
+	return slices.ContainsFunc(s.members, func(m gossip.Member) bool { return len(s.refusersOf(m)) > 0 })
+}
+
+// refusersOf returns the refusing agents in a server's report. Only the first one can have an address.
+func (s results) refusersOf(m gossip.Member) (agents []witness.Refuser) {
+	if !m.IsServer() {
+		return nil
+	}
+	reported := s.reports[m.Name].RefusedBy
+	refusal := reported.First
+	for _, name := range reported.Names {
+		// A server lists an agent for a while after the end of its refusal. An agent that still
+		// refuses the servers cannot deliver a report.
+		if _, hasReported := s.reports[name]; !hasReported {
+			agents = append(agents, witness.Refuser{Name: name, Refusal: refusal})
+		}
+		refusal.Agent = netip.AddrPort{}
+	}
+	return agents
+}
+
 // withReported adds the agents in the other servers' reports to the examining server's own list. An
 // agent tells only the servers that it has met, and may never meet the examining server.
 func (r refusingAgents) withReported(s results) refusingAgents {
 	examiner := r.server
 	for _, m := range s.members {
 		// The examining server's report can be older than its own list.
-		if reported := s.reports[m.Name].RefusingAgents; m.IsServer() && m.Name != examiner && len(reported) > 0 {
+		if reported := s.refusersOf(m); m.Name != examiner && len(reported) > 0 {
 			if len(r.agents) == 0 {
 				r.server = m.Name
 			}
@@ -72,7 +112,9 @@ func (f *findings) checkRefusers(r refusingAgents) {
 	var names []string
 	for _, agent := range r.agents {
 		if refuses[agent.Name] = true; f.sees(acl.Node, agent.Name) {
-			names, command = append(names, agent.Name), agent.Command()
+			if names = append(names, agent.Name); agent.Agent.IsValid() {
+				command = agent.Command()
+			}
 		}
 	}
 	f.found = slices.DeleteFunc(f.found, func(finding apitype.Finding) bool {

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -36,46 +37,57 @@ func TestRefusalReplacesItsEffects(t *testing.T) {
 }
 
 func TestServersShareRefusingAgents(t *testing.T) {
+	// named returns refusing agents whose ports are the first bytes of their names: 97 for "a".
 	named := func(names ...string) (agents []witness.Refuser) {
 		for _, name := range names {
-			agents = append(agents, witness.Refuser{Name: name})
+			address := netip.AddrPortFrom(netip.MustParseAddr("10.0.0.1"), uint16(name[0]))
+			agents = append(agents, witness.Refuser{Name: name, Refusal: witness.Refusal{Agent: address}})
 		}
 		return agents
 	}
+	type reports map[string][]witness.Refuser
 	server := map[string]string{"role": gossip.RoleServer}
 	members := []gossip.Member{{Name: "s1", Tags: server}, {Name: "s2", Tags: server}, {Name: "s3", Tags: server}, {Name: "client"}}
 	for name, c := range map[string]struct {
-		own                   []witness.Refuser
-		reported              map[string][]witness.Refuser
-		wantServer, wantNames string
+		own      []witness.Refuser
+		reported reports
+		want     string
+		repeats  bool
 	}{
-		"the examiner has met no agent": {nil, map[string][]witness.Refuser{"s3": named("a")}, "s3", "a"},
-		"each server has met some":      {named("a"), map[string][]witness.Refuser{"s2": named("a", "b"), "s3": named("c")}, "s1", "a, b, c"},
-		"the examiner's report is old":  {reported: map[string][]witness.Refuser{"s1": named("a")}},
-		"a client agent reports a list": {reported: map[string][]witness.Refuser{"client": named("a")}},
+		"the examiner has met no agent": {nil, reports{"s3": named("a", "b")}, "a, b. On s3: muster join 10.0.0.1:97", true},
+		"each server has met some":      {named("a"), reports{"s2": named("a", "b"), "s3": named("c")}, "a, b, c. On s1: muster join 10.0.0.1:99", true},
+		"one refusal has ended":         {nil, reports{"s2": named("a", "b"), "a": nil}, "b. On s2: muster join ADDRESS", true},
+		"all refusals have ended":       {nil, reports{"s2": named("a"), "a": nil}, "", false},
+		"the examiner's report is old":  {nil, reports{"s1": named("a")}, "", true},
+		"a client agent reports a list": {nil, reports{"client": named("a")}, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			surveyed := results{members: members, reports: map[string]received{}}
+			survey := &collection{results: results{members: members, reports: map[string]received{}}, started: time.Now()}
 			for node, agents := range c.reported {
-				surveyed.reports[node] = received{Report: Report{RefusingAgents: agents}}
+				survey.reports[node] = received{Report: Report{RefusedBy: ReportRefusers(agents)}}
 			}
 			f := &findings{examiner: "s1"}
-			f.checkRefusers(refusingAgents{"s1", c.own}.withReported(surveyed))
-			var gotServer, gotNames string
-			if found := f.diagnosis().Findings; len(found) > 0 {
-				gotServer, gotNames = found[0].RunOn, found[0].Summary[strings.LastIndex(found[0].Summary, ": ")+2:]
+			f.checkRefusers(refusingAgents{"s1", c.own}.withReported(survey.results))
+			var got string
+			for _, found := range f.diagnosis().Findings {
+				got += fmt.Sprintf("%s On %s: %s", found.Summary[strings.LastIndex(found.Summary, ": ")+2:], found.RunOn, found.Command)
 			}
-			if gotServer != c.wantServer || strings.TrimSuffix(gotNames, ".") != c.wantNames {
-				t.Errorf("the finding names the server %q and the agents %q", gotServer, gotNames)
+			if got != c.want {
+				t.Errorf("the finding is %q, want %q", got, c.want)
+			}
+			if repeats := survey.isOutdated(members, nil); repeats != c.repeats {
+				t.Errorf("the survey is repeated early: %t", repeats)
 			}
 		})
 	}
 }
 
 func TestManyRefusingAgentsFitIntoAReport(t *testing.T) {
-	r := Report{RefusingAgents: slices.Repeat([]witness.Refuser{{Name: strings.Repeat("<", 100)}}, 4096)}
-	r.trim()
-	if body, _ := json.Marshal(r); len(r.RefusingAgents) == 0 || len(body) > maxReportBytes/3 {
-		t.Errorf("the report has %d agents and %d bytes", len(r.RefusingAgents), len(body))
+	for name, want := range map[string]int{"app-host-0001": 1000, strings.Repeat("<", 100): 20} {
+		r := Report{RefusedBy: ReportRefusers(slices.Repeat([]witness.Refuser{{Name: name}}, 4096))}
+		r.trim()
+		if body, _ := json.Marshal(r); len(r.RefusedBy.Names) < want || len(body) > maxReportBytes/3 {
+			t.Errorf("the report has %d agents and %d bytes", len(r.RefusedBy.Names), len(body))
+		}
 	}
 }
