@@ -222,7 +222,7 @@ var agentKeys = []Key{
 	{Path: "dns_config.a_record_limit", Type: Int, Usage: "maximum number of address records in a response; 0 means unlimited", Range: natural, Reloadable: true},
 	{Path: "dns_config.disable_compression", Type: Bool, Usage: "disable DNS name compression", Reloadable: true},
 	{Path: "dns_config.enable_additional_node_meta_txt", Type: Bool, Usage: "include node metadata as TXT records in the additional section", Reloadable: true},
-	{Path: "dns_config.recursor_timeout", Type: Duration, Usage: "how long to wait for one of the `recursors` before also querying the next. The wait is at most 250 ms while a recursor responds to no query at all, or sends queries back to the agent", Reloadable: true},
+	{Path: "dns_config.recursor_timeout", Type: Duration, Usage: "how long to wait for one of the `recursors` before also querying the next. The wait for a recursor is at most 250 ms while that recursor responds to no query at all, or sends queries back to the agent", Reloadable: true},
 	{Path: "dns_config.recursor_strategy", Type: String, OneOf: []string{"sequential", "random"}, Usage: "order in which `recursors` are queried", Reloadable: true},
 	{Path: "dns_config.client_queries_per_second", Type: Int, Range: natural, Usage: "rate limit per client address or IPv6 /64 network, counted separately for UDP and TCP; 0 means unlimited", Reloadable: true},
 	{Path: "dns_config.over_https", Type: Bool, Usage: "serve DNS over HTTPS at `/dns-query` on `ports.https`", Reloadable: true},
@@ -249,7 +249,7 @@ var agentKeys = []Key{
 	{Path: "enable_debug", Type: Bool, Usage: "serve profiles at `/debug/pprof`", Reloadable: true},
 
 	// Health checks.
-	{Path: "enable_script_checks", Type: Bool, Flag: "enable-script-checks", Usage: "allow script checks, both those in configuration files and those registered through the HTTP API. A client on another host must be in `http_config.allow_write_http_from`, present a certificate that the agent verifies, or pass the ACLs. It passes the ACLs if its request has a token, for which the agent's default token counts, or if the ACLs deny by default and allow the registration. Clients on the agent's container networks under Linux count as local. If the agent runs in a system container, such as LXC, so do the clients on each network that lacks the default route"},
+	{Path: "enable_script_checks", Type: Bool, Flag: "enable-script-checks", Usage: "allow script checks, both those in configuration files and those registered through the HTTP API. To register a script check, a web page or a client on another host must be in `http_config.allow_write_http_from`, present a certificate that the agent verifies, or be allowed by enabled ACLs. If the ACLs allow by default, the request also needs a token, which can be the agent's default token. Under Linux, the agent's container networks count as its own host. In a system container, such as LXC, so does each network that lacks the default route"},
 	{Path: "enable_local_script_checks", Type: Bool, Flag: "enable-local-script-checks", Usage: "allow script checks in configuration files, but not through the HTTP API"},
 	{Path: "disable_remote_exec", Type: Bool, Usage: "disable remote execution with `muster exec`"},
 	{Path: "session_ttl_min", Type: Duration, Usage: "minimum session TTL"},
