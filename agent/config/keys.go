@@ -249,7 +249,7 @@ var agentKeys = []Key{
 	{Path: "enable_debug", Type: Bool, Usage: "serve profiles at `/debug/pprof`", Reloadable: true},
 
 	// Health checks.
-	{Path: "enable_script_checks", Type: Bool, Flag: "enable-script-checks", Usage: "allow script checks, both those in configuration files and those registered through the HTTP API. To register a script check, a web page or a client on another host must be in `http_config.allow_write_http_from`, present a certificate that the agent verifies, or be allowed by enabled ACLs. If the ACLs allow by default, the request also needs a token, which can be the agent's default token. Under Linux, the agent's container networks count as its own host. In a system container, such as LXC, so does each network that lacks the default route"},
+	{Path: "enable_script_checks", Type: Bool, Flag: "enable-script-checks", Usage: "allow script checks, both those in configuration files and those registered through the HTTP API"},
 	{Path: "enable_local_script_checks", Type: Bool, Flag: "enable-local-script-checks", Usage: "allow script checks in configuration files, but not through the HTTP API"},
 	{Path: "disable_remote_exec", Type: Bool, Usage: "disable remote execution with `muster exec`"},
 	{Path: "session_ttl_min", Type: Duration, Usage: "minimum session TTL"},
