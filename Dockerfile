@@ -9,7 +9,7 @@
 #
 #   docker build --target shell -t muster:shell .
 
-ARG BASE=golang:1.26.7
+ARG BASE=golang:1.27.5
 # An image with apt-get, or any image that already has a shell, curl and tini.
 ARG SHELL_BASE=debian:13-slim
 FROM ${BASE} AS build

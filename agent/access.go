@@ -5,8 +5,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/agent/auth/access"
 	"github.com/muster-sd/muster/agent/auth/enforce"
@@ -140,7 +139,7 @@ func (a *accessControl) forLeader(running func() *config.Config) *leader.Access 
 		Management: func() string { return running().ACL.InitialManagement },
 		Agents:     func() map[string]string { return running().ACL.InitialAgents },
 		Datacenter: a.config.Datacenter,
-		NewID:      uuid.NewString,
+		NewID:      func() string { return uuid.NewV4().String() },
 	}
 }
 

@@ -5,8 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -35,7 +34,7 @@ func bootstrap(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	created, err := c.writeRow(&acl.Bootstrap{Token: acl.ManagementToken(uuid.NewString(), secret, "Bootstrap Token (Global Management)", time.Now().UnixNano())})
+	created, err := c.writeRow(&acl.Bootstrap{Token: acl.ManagementToken(uuid.NewV4().String(), secret, "Bootstrap Token (Global Management)", time.Now().UnixNano())})
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +170,7 @@ func serveOne[Row, Shown any](c *call, q any, show func(*Row) Shown, missing err
 func newSecret(chosen string) (acl.Secret, error) {
 	switch {
 	case chosen == "":
-		return acl.Secret(uuid.NewString()), nil
+		return acl.Secret(uuid.NewV4().String()), nil
 	case !acl.IsUUID(strings.ToLower(chosen)):
 		return "", &mvcc.Error{Code: mvcc.Invalid, Text: "Invalid Token: SecretID - not a valid UUID"}
 	}

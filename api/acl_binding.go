@@ -2,8 +2,7 @@ package api
 
 import (
 	"net/http"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
 )
@@ -49,7 +48,7 @@ func createBindingRule(c *call) (any, error) {
 	if body.ID != "" {
 		return nil, badRequest("Cannot specify the ID when creating a new binding rule")
 	}
-	return c.setRule(body, uuid.NewString(), true)
+	return c.setRule(body, uuid.NewV4().String(), true)
 }
 
 func updateBindingRule(c *call) (any, error) {

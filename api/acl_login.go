@@ -2,8 +2,7 @@ package api
 
 import (
 	"net/http"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -24,7 +23,7 @@ func logIn(c *call) (any, error) {
 		return nil, badRequest("AuthMethod and BearerToken must be set")
 	}
 	created, err := c.writeRow(&acl.Login{AuthMethod: body.AuthMethod, Proof: acl.Secret(body.BearerToken), Meta: body.Meta,
-		Accessor: uuid.NewString(), Secret: acl.Secret(uuid.NewString())})
+		Accessor: uuid.NewV4().String(), Secret: acl.Secret(uuid.NewV4().String())})
 	if err != nil {
 		return nil, err
 	}

@@ -3,8 +3,7 @@ package api
 import (
 	"net/http"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
 )
@@ -38,7 +37,7 @@ func createPolicy(c *call) (any, error) {
 	if body.ID != "" {
 		return nil, badRequest("Cannot specify the ID when creating a new policy")
 	}
-	return c.setPolicy(body, uuid.NewString(), true)
+	return c.setPolicy(body, uuid.NewV4().String(), true)
 }
 
 func updatePolicy(c *call) (any, error) {

@@ -2,8 +2,7 @@ package api
 
 import (
 	"net/http"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
 )
@@ -38,7 +37,7 @@ func createRole(c *call) (any, error) {
 	if body.ID != "" {
 		return nil, badRequest("Cannot specify the ID when creating a new role")
 	}
-	return c.setRole(body, uuid.NewString(), true)
+	return c.setRole(body, uuid.NewV4().String(), true)
 }
 
 func updateRole(c *call) (any, error) {

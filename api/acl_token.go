@@ -5,8 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -64,7 +63,7 @@ func createToken(c *call) (any, error) {
 	stored := body.token()
 	stored.CreatedAt = now.UnixNano()
 	if stored.Accessor == "" {
-		stored.Accessor = uuid.NewString()
+		stored.Accessor = uuid.NewV4().String()
 	}
 	stored.Secret, err = newSecret(body.SecretID)
 	if err != nil {
@@ -128,7 +127,7 @@ func cloneToken(c *call) (any, error) {
 		return nil, badRequestAs500("Cannot clone a token created from an auth method")
 	}
 	clone := *source
-	clone.Accessor, clone.Secret, clone.CreatedAt = uuid.NewString(), acl.Secret(uuid.NewString()), time.Now().UnixNano()
+	clone.Accessor, clone.Secret, clone.CreatedAt = uuid.NewV4().String(), acl.Secret(uuid.NewV4().String()), time.Now().UnixNano()
 	if body.Description != "" {
 		clone.Description = body.Description
 	}

@@ -3,6 +3,8 @@ package api
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"net/http"
 	"strconv"
@@ -119,24 +121,18 @@ func hintTenancy(err error) error {
 // duration is a duration in a request body: a string with a unit, or integer nanoseconds.
 type duration time.Duration
 
-// UnmarshalJSON accepts a string with a unit, or integer nanoseconds. Null and the empty string
+// UnmarshalJSONFrom accepts a string with a unit, or integer nanoseconds. Null and the empty string
 // leave d unchanged.
-func (d *duration) UnmarshalJSON(b []byte) error {
-	switch {
-	case string(b) == "null" || string(b) == `""`:
-		return nil
-	case len(b) > 0 && b[0] == '"':
-		var text string
-		if err := json.Unmarshal(b, &text); err != nil {
-			return err
-		}
-		span, err := time.ParseDuration(text)
-		*d = duration(span)
+func (d *duration) UnmarshalJSONFrom(in *jsontext.Decoder) error {
+	if in.PeekKind() != jsontext.KindString {
+		return jsonv2.UnmarshalDecode(in, (*int64)(d))
+	}
+	var text string
+	if err := jsonv2.UnmarshalDecode(in, &text); err != nil || text == "" {
 		return err
 	}
-	var ns int64
-	err := json.Unmarshal(b, &ns)
-	*d = duration(ns)
+	span, err := time.ParseDuration(text)
+	*d = duration(span)
 	return err
 }
 
@@ -155,10 +151,10 @@ type proxy []byte
 // noProxy is the JSON that responses contain for an empty proxy configuration.
 const noProxy = `{"Mode":"","MeshGateway":{},"Expose":{}}`
 
-// UnmarshalJSON stores the object unless it has only default values.
-func (p *proxy) UnmarshalJSON(b []byte) error {
+// UnmarshalJSONFrom stores the object unless it has only default values.
+func (p *proxy) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	var given map[string]json.RawMessage
-	if err := json.Unmarshal(b, &given); err != nil {
+	if err := jsonv2.UnmarshalDecode(in, &given); err != nil {
 		return err
 	}
 	full := map[string]json.RawMessage{"Mode": []byte(`""`), "MeshGateway": []byte(`{}`), "Expose": []byte(`{}`)}
@@ -193,8 +189,8 @@ func tooLarge(format string, args ...any) error {
 	return refuse(http.StatusRequestEntityTooLarge, format, args...)
 }
 
-// UnmarshalJSON decodes the definition, and ignores unknown fields.
-func (b *definitionBody) UnmarshalJSON(text []byte) error {
+// UnmarshalJSONFrom decodes the definition, and ignores unknown fields.
+func (b *definitionBody) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type lax definitionBody // a type without this method, to avoid recursion
-	return json.Unmarshal(text, (*lax)(b))
+	return jsonv2.UnmarshalDecode(in, (*lax)(b), jsonv2.RejectUnknownMembers(false))
 }

@@ -3,9 +3,8 @@ package api
 import (
 	"bytes"
 	"cmp"
-
-	"github.com/go-json-experiment/json/jsontext"
-	jsonv1 "github.com/go-json-experiment/json/v1"
+	"encoding/json"
+	"encoding/json/jsontext"
 
 	"github.com/muster-sd/muster/internal/limit/memory"
 )
@@ -20,7 +19,7 @@ import (
 // checkElements does not report syntax errors. It leaves them to the decoder, which validates the
 // text before it allocates memory.
 func checkElements(text []byte) (length, decoded int64, err error) {
-	d := jsontext.NewDecoder(bytes.NewBuffer(text), jsonv1.DefaultOptionsV1())
+	d := jsontext.NewDecoder(bytes.NewBuffer(text), json.DefaultOptionsV1())
 	var total int64
 	for {
 		kind, count := d.StackIndex(d.StackDepth())

@@ -3,14 +3,12 @@ package api
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"io"
 	"iter"
 	"slices"
-
-	jsonv2 "github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
-	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
 // Responses are encoded incrementally with encoding/json/v2, using options that produce the same
@@ -18,7 +16,7 @@ import (
 // be far larger than the state behind it. For example, a node's checks are repeated for each of its
 // instances, and a transaction may read one key prefix many times.
 var (
-	compactJSON = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsontext.EscapeForHTML(false)) // htmlEscaper does the escaping instead
+	compactJSON = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.EscapeForHTML(false)) // htmlEscaper does the escaping instead
 	prettyJSON  = jsonv2.JoinOptions(compactJSON, jsontext.WithIndent("    "))
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/auth/enforce"
@@ -191,7 +191,7 @@ func (f fakeTokens) Set(kind, secret string) error {
 // grant creates a token with some rules and returns its secret.
 func (g *guarded) grant(rules ...acl.Rule) string {
 	g.t.Helper()
-	id := uuid.NewString()
+	id := uuid.NewV4().String()
 	g.must(&acl.SetPolicy{Create: true, Policy: acl.Policy{ID: id, Name: "p" + id, Rules: acl.Format(rules)}})
 	g.must(&acl.SetToken{Create: true, Token: acl.Token{Accessor: id, Secret: acl.Secret(id), Grants: acl.Grants{Policies: []acl.Link{{ID: id}}}}})
 	return id

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"encoding/json/jsontext"
 	"net/http"
 	"strconv"
 	"time"
@@ -16,8 +17,10 @@ func (s span) MarshalJSON() ([]byte, error) {
 	return strconv.AppendQuote(nil, time.Duration(s).String()), nil
 }
 
-// UnmarshalJSON accepts a string with a unit, or integer nanoseconds.
-func (s *span) UnmarshalJSON(b []byte) error { return (*duration)(s).UnmarshalJSON(b) }
+// UnmarshalJSONFrom accepts a string with a unit, or integer nanoseconds.
+func (s *span) UnmarshalJSONFrom(in *jsontext.Decoder) error {
+	return (*duration)(s).UnmarshalJSONFrom(in)
+}
 
 // autopilotConfig is the JSON form of [AutopilotConfig].
 type autopilotConfig struct {

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
@@ -107,7 +106,7 @@ func createQuery(c *call) (any, error) {
 	if body.ID != "" {
 		return nil, badRequestAs500("ID must be empty when creating a new prepared query")
 	}
-	id := uuid.NewString()
+	id := uuid.NewV4().String()
 	if _, err := c.apply(c.datacenter(), &prepared.Create{Query: body.query(id)}); err != nil {
 		return nil, err
 	}

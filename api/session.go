@@ -2,9 +2,9 @@ package api
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -39,15 +39,15 @@ type sessionCheck struct{ ID, Namespace string }
 // below 1000 means seconds, and a larger number means nanoseconds.
 type lockDelay time.Duration
 
-// UnmarshalJSON accepts a string with a unit, or a number. Null and the empty string leave d
+// UnmarshalJSONFrom accepts a string with a unit, or a number. Null and the empty string leave d
 // unchanged.
-func (d *lockDelay) UnmarshalJSON(b []byte) error {
+func (d *lockDelay) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	const seconds = 1000 // smaller numbers mean seconds
-	span := duration(*d)
-	if err := span.UnmarshalJSON(b); err != nil {
+	span, isNumber := duration(*d), in.PeekKind() == jsontext.KindNumber
+	if err := span.UnmarshalJSONFrom(in); err != nil {
 		return err
 	}
-	if b[0] != '"' && b[0] != 'n' && span < seconds {
+	if isNumber && span < seconds {
 		span *= duration(time.Second)
 	}
 	*d = lockDelay(span)
@@ -94,7 +94,7 @@ func createSession(c *call) (any, error) {
 	if err := session.CheckTTL(body.TTL, c.h.Config.MinSessionTTL); err != nil {
 		return nil, err
 	}
-	s := session.Session{ID: uuid.NewString(), Name: body.Name, Node: body.Node, LockDelay: time.Duration(body.LockDelay), Behavior: body.Behavior,
+	s := session.Session{ID: uuid.NewV4().String(), Name: body.Name, Node: body.Node, LockDelay: time.Duration(body.LockDelay), Behavior: body.Behavior,
 		TTL: body.TTL, Checks: body.Checks, NodeChecks: body.NodeChecks}
 	for _, check := range body.ServiceChecks {
 		s.ServiceChecks = append(s.ServiceChecks, session.Check(check))

@@ -75,6 +75,7 @@ func TestRefusedSessions(t *testing.T) {
 		{"PUT /v1/session/create", "", 500, "apply failed: Missing check 'serfHealth' registration"},
 		{"PUT /v1/session/create", `{"NodeChecks": ["down"]}`, 500, "apply failed: Check 'down' is in critical state"},
 		{"PUT /v1/session/create", `{"ServiceChecks": [{"ID": "x"}], "NodeChecks": []}`, 500, "apply failed: Missing check 'x' registration"},
+		{"PUT /v1/session/create", `{"Other": true, "LockDelay": true}`, 400, `Request decode failed: json: cannot unmarshal bool true into LockDelay: it must be an integer`},
 		{"PUT /v1/session/create", `{"LockDelay": "soon"}`, 400, `Request decode failed: time: invalid duration "soon"`},
 		{"PUT /v1/session/create", `{"Name": "` + strings.Repeat("x", 5000) + `"}`, 500, "Invalid session name of 5000 bytes: the limit is 4096"},
 		{"PUT /v1/session/create", `{"NodeChecks": [` + strings.Repeat(`"x",`, 1024) + `"x"]}`, 500, "Invalid session with 1025 checks: the limit is 1024"},

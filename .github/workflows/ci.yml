@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init # the tests create network, mount and user namespaces
     env:
       TIER: ${{ inputs.tier || (github.event_name == 'schedule' && 'full' || 'gate') }}

@@ -9,7 +9,7 @@ jobs:
   plant:
     runs-on: ubuntu-latest
     timeout-minutes: 180
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v7
         with:

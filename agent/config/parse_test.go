@@ -130,12 +130,12 @@ func TestBadJSON(t *testing.T) {
 	tests := []struct {
 		name, text, want string
 	}{
-		{"missing comma between keys", "{\"a\": 1\n \"b\": 2}", `f.json:2:2: JSON: invalid character '"' after object key:value pair (is a comma missing before it?)`},
-		{"missing comma in a list", `{"a": [1 2]}`, `f.json:1:10: JSON: invalid character '2' after array element (is a comma missing before it?)`},
-		{"comma at the end", `{"a": 1,}`, `f.json:1:9: JSON: invalid character '}'`},
-		{"comma at the end of a list", `{"a": [1,]}`, `f.json:1:10: JSON: invalid character ']' looking for beginning of value (remove the trailing comma)`},
-		{"comment", "{\n// x\n}", `f.json:2:1: JSON: invalid character '/' (JSON has no comments)`},
-		{"single quotes", `{"a": 'x'}`, `f.json:1:7: JSON: invalid character '\'' looking for beginning of value (strings need double quotes)`},
+		{"missing comma between keys", "{\"a\": 1\n \"b\": 2}", `f.json:2:2: JSON: invalid character '"' after object value (expecting ',' or '}') (is a comma missing before it?)`},
+		{"missing comma in a list", `{"a": [1 2]}`, `f.json:1:10: JSON: invalid character '2' after array element (expecting ',' or ']') (is a comma missing before it?)`},
+		{"comma at the end", `{"a": 1,}`, `f.json:1:9: JSON: invalid character '}' (remove the trailing comma)`},
+		{"comma at the end of a list", `{"a": [1,]}`, `f.json:1:10: JSON: invalid character ']' (remove the trailing comma)`},
+		{"comment", "{\n// x\n}", `f.json:2:1: JSON: invalid character '/' at start of value (JSON has no comments)`},
+		{"single quotes", `{"a": 'x'}`, `f.json:1:7: JSON: invalid character '\'' at start of value (strings need double quotes)`},
 		{"text after the end", "{}\n{\"a\": 1}", `f.json:2:1: unexpected text after the end of the object`},
 		{"end missing", `{"a": {`, `f.json:1:8: the input ends in the middle of a value`},
 		{"end missing after a key", `{"a":`, `the input ends in the middle of a value`},

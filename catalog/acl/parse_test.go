@@ -47,7 +47,7 @@ func TestParseRefuses(t *testing.T) {
 		{"a closed block", "}", `At 1:1: HCL: expected a key, not "}"`},
 		{"a text without an end", `key "a`, "Failed to parse ACL rules: At 1:"},
 		{"a list without an end", `key = [{}`, "At 1:10: HCL: expected a comma or ]"},
-		{"broken JSON", `{"key": }`, "Failed to parse ACL rules: At 1:9: JSON: invalid character '}'"},
+		{"broken JSON", `{"key": }`, "Failed to parse ACL rules: At 1:9: JSON: missing value after object name"},
 		{"unfinished JSON", `{"key": {`, "Failed to parse ACL rules: At 1:10: the input ends in the middle of a value"},
 		{"something behind JSON", `{} {}`, "At 1:4: unexpected text"},
 		{"bytes that are no text", "key \"\xff\" {}", "the text is not UTF-8"},

@@ -1,9 +1,9 @@
 package migration
 
 import (
-	jsonv2 "github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
-	jsonv1 "github.com/go-json-experiment/json/v1"
+	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -43,7 +43,7 @@ type Contents struct {
 // Marshal encodes a request or response of a migration as JSON. It omits zero fields and, unlike
 // package encoding/json, reveals each [acl.Secret].
 func Marshal(value any) ([]byte, error) {
-	return jsonv2.Marshal(value, jsonv1.DefaultOptionsV1(), jsonv2.OmitZeroStructFields(true), revealSecrets)
+	return jsonv2.Marshal(value, json.DefaultOptionsV1(), jsonv2.OmitZeroStructFields(true), revealSecrets)
 }
 
 var revealSecrets = jsonv2.WithMarshalers(jsonv2.MarshalToFunc(func(e *jsontext.Encoder, s acl.Secret) error {

@@ -13,8 +13,7 @@ import (
 	"net/url"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/state"
@@ -33,7 +32,7 @@ func generateCA() (*state.CreateCA, error) {
 	if err != nil {
 		return nil, err
 	}
-	id, now := uuid.NewString(), time.Now()
+	id, now := uuid.NewV4().String(), time.Now()
 	root := &x509.Certificate{
 		SerialNumber: big.NewInt(1), // a fixed serial is fine, as the subject is unique
 		Subject:      pkix.Name{CommonName: certs.AutoEncryptCA + id},

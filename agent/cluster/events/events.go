@@ -9,8 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
@@ -58,7 +57,7 @@ func New(cfg Config) *Log {
 // Fire validates an event and broadcasts it to all agents. It returns the event with its newly
 // assigned ID.
 func (l *Log) Fire(e apitype.Event) (*apitype.Event, error) {
-	id := uuid.New()
+	id := uuid.NewV4()
 	e.ID, e.Version, e.LTime = id.String(), version, 0
 	payload := encode(id, &e)
 	if len(payload) > apitype.MaxEventSize {

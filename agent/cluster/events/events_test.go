@@ -7,8 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"

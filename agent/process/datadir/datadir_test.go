@@ -5,8 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/testenv"
@@ -234,7 +233,7 @@ func TestNodeID(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := &Dir{path: folder(t, c.files)}
-			id, err := d.NodeID(c.configured, func() (string, error) { return uuid.NewString(), nil })
+			id, err := d.NodeID(c.configured, func() (string, error) { return uuid.NewV4().String(), nil })
 			if err != nil {
 				id = err.Error()
 			}
@@ -263,7 +262,7 @@ func TestNodeID(t *testing.T) {
 }
 
 func TestUUIDs(t *testing.T) {
-	a, b := uuid.NewString(), uuid.NewString()
+	a, b := uuid.NewV4().String(), uuid.NewV4().String()
 	if a == b || !acl.IsUUID(a) || a[14] != '4' || !strings.ContainsRune("89ab", rune(a[19])) {
 		t.Errorf("got %s and %s, want two random UUIDs of version 4", a, b)
 	}

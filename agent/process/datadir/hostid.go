@@ -5,8 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/agent/process/host"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -18,7 +17,7 @@ func NewNodeID(ofHost bool, logger *slog.Logger) (string, error) {
 	if ofHost {
 		return hostNodeID(host.MachineIDs(), logger.Info)
 	}
-	return uuid.NewString(), nil
+	return uuid.NewV4().String(), nil
 }
 
 // hostNodeID derives a node ID from the first usable machine ID. It hashes the machine ID, because

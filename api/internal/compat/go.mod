@@ -1,3 +1,3 @@
 module github.com/muster-sd/muster/api/internal/compat
 
-go 1.26.7
+go 1.27.0

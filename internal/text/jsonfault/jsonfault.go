@@ -3,7 +3,10 @@
 package jsonfault
 
 import (
+	"bytes"
+	"encoding/base64"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"maps"
@@ -43,76 +46,60 @@ func (f *Fault) Error() string {
 
 // Explain converts a type error from decoding text into a [Fault]. It returns any other error, or
 // nil, unchanged.
+//
+// A nested type that decodes itself must implement UnmarshalJSONFrom, and not UnmarshalJSON.
+// Otherwise the path in its errors lacks the fields that contain the value.
 func Explain(err error, text []byte) error {
-	var fault *json.UnmarshalTypeError
-	if !errors.As(err, &fault) {
+	fault, ok := errors.AsType[*json.UnmarshalTypeError](err)
+	if !ok {
 		return err
 	}
-	kind, number, _ := strings.Cut(fault.Value, " ")
+	if corrupt, ok := errors.AsType[base64.CorruptInputError](fault.Err); ok {
+		return corrupt // Consul-compatible, and does not show a value that may be a secret
+	}
+	kind, _, _ := strings.Cut(fault.Value, " ")
 	out := &Fault{Kind: kind, Path: fault.Field, Want: want(fault.Type)}
-	decoder := json.NewDecoder(strings.NewReader(string(text)))
+	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
 	var root any
 	if decoder.Decode(&root) != nil {
 		return out
 	}
-	var names []string
+	steps := ""
 	if fault.Field != "" {
-		names = strings.Split(fault.Field, ".")
+		steps = "." + fault.Field
 	}
-	s := search{kind: kind, number: number}
-	for depth := range maxDepth {
-		if path, value, ok := s.find(root, names, depth); ok {
-			out.Path, out.Value = strings.TrimPrefix(path, "."), shown(value)
-			break
-		}
+	if path, value, ok := find(root, steps, kind); ok {
+		out.Path, out.Value = strings.TrimPrefix(path, "."), shown(value)
 	}
 	return out
 }
 
-// maxDepth is the maximum number of nested arrays and maps that [search.find] descends into.
-const maxDepth = 8
-
-// search describes the JSON value that caused a type error: its JSON type and, for a number, its
-// text.
-type search struct{ kind, number string }
-
-// find searches v for the offending value, and returns its full JSON path. names is the field path
-// that encoding/json reported.
+// find returns the value of the given JSON kind that steps lead to from v, and that value's path.
 //
-// That field path omits array indexes and map keys, so find tries all of them, up to depth levels
-// deep. It also includes the names of embedded structs, which find skips because they are not in
-// the JSON.
-func (s search) find(v any, names []string, depth int) (path string, value any, ok bool) {
-	if len(names) == 0 && kindOf(v) == s.kind && (s.number == "" || s.number == fmt.Sprint(v)) {
-		return "", v, true
+// encoding/json writes each step as a dot and an array index or an escaped key, as in ".Tags.1". A key
+// can itself contain dots, so find tries each key with which the steps begin.
+func find(v any, steps, kind string) (path string, value any, ok bool) {
+	if steps == "" {
+		return "", v, kindOf(v) == kind
 	}
 	switch v := v.(type) {
 	case []any:
-		for i := 0; i < len(v) && depth > 0; i++ {
-			if path, value, ok := s.find(v[i], names, depth-1); ok {
-				return fmt.Sprintf("[%d]%s", i, path), value, true
-			}
+		index, _, _ := strings.Cut(steps[1:], ".")
+		if i, err := strconv.Atoi(index); err == nil && i >= 0 && i < len(v) {
+			path, value, ok = find(v[i], steps[1+len(index):], kind)
+			return "[" + index + "]" + path, value, ok
 		}
 	case map[string]any:
-		known := false
 		for _, key := range slices.Sorted(maps.Keys(v)) {
-			rest, below := names, depth-1
-			if len(names) > 0 {
-				if !strings.EqualFold(key, names[0]) {
-					continue
-				}
-				known, rest, below = true, names[1:], depth
+			escaped := jsontext.Pointer("").AppendToken(key)[1:]
+			rest, ok := strings.CutPrefix(steps[1:], string(escaped))
+			if !ok || (rest != "" && rest[0] != '.') {
+				continue
 			}
-			if below < 0 {
-				break
-			}
-			if path, value, ok := s.find(v[key], rest, below); ok {
+			if path, value, ok := find(v[key], rest, kind); ok {
 				return "." + key + path, value, true
 			}
-		}
-		if len(names) > 0 && !known {
-			return s.find(v, names[1:], depth)
 		}
 	}
 	return "", nil, false

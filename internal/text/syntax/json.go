@@ -3,7 +3,7 @@ package syntax
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"strconv"
@@ -15,13 +15,13 @@ import (
 // WalkJSON parses a JSON document (RFC 8259), whose values may be nested maxDepth levels
 // below the root.
 func WalkJSON(text []byte, maxDepth int, visit Visitor) error {
-	p := &jsonParser{walker: walker{visit: visit, maxDepth: maxDepth}, text: text, decoder: json.NewDecoder(bytes.NewReader(text)), pos: Pos{1, 1}}
-	p.decoder.UseNumber()
+	decoder := jsontext.NewDecoder(bytes.NewReader(text), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	p := &jsonParser{walker: walker{visit: visit, maxDepth: maxDepth}, text: text, decoder: decoder, pos: Pos{1, 1}}
 	if err := p.value(Value{}); err != nil {
 		return err
 	}
 	at := p.seek(int(p.decoder.InputOffset()))
-	if _, err := p.decoder.Token(); !errors.Is(err, io.EOF) {
+	if _, err := p.decoder.ReadToken(); !errors.Is(err, io.EOF) {
 		return &Error{at, "unexpected text after the end of the object"}
 	}
 	return nil
@@ -30,7 +30,7 @@ func WalkJSON(text []byte, maxDepth int, visit Visitor) error {
 type jsonParser struct {
 	walker
 	text    []byte
-	decoder *json.Decoder
+	decoder *jsontext.Decoder
 	// offset and pos locate the last token. seek resumes counting lines there, so that the total
 	// cost is linear in the input size.
 	offset int
@@ -53,24 +53,41 @@ func (p *jsonParser) seek(at int) Pos {
 	return p.pos
 }
 
-// token returns the next token and its position.
-func (p *jsonParser) token() (json.Token, Pos, error) {
+// token returns the next token and its position. The token is valid until the next use of the decoder.
+func (p *jsonParser) token() (jsontext.Token, Pos, error) {
 	at := p.seek(int(p.decoder.InputOffset()))
-	token, err := p.decoder.Token()
+	token, err := p.decoder.ReadToken()
 	if err == nil {
 		return token, at, nil
 	}
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, at, &Error{p.seek(len(p.text)), "the input ends in the middle of a value"}
+	fault, ok := errors.AsType[*jsontext.SyntacticError](err)
+	if !ok || errors.Is(err, io.ErrUnexpectedEOF) {
+		return token, at, &Error{p.seek(len(p.text)), "the input ends in the middle of a value"}
 	}
-	// Name the whole character in the error, because encoding/json reports only its first byte.
-	if c, _ := utf8.DecodeRune(p.text[p.offset:]); c > unicode.MaxASCII {
-		return nil, at, &Error{at, "JSON: " + illegalCharacter(c)}
-	}
-	return nil, at, &Error{at, "JSON: " + err.Error() + jsonHint(err.Error())}
+	return token, at, &Error{at, "JSON: " + p.explain(fault)}
 }
 
-// checkSurrogates returns an error if encoding/json replaced an unpaired surrogate in s,
+// explain describes a syntax error in the next token, with its likely cause.
+func (p *jsonParser) explain(fault *jsontext.SyntacticError) string {
+	text := fault.Err.Error()
+	first, _ := utf8.DecodeRune(p.text[p.offset:])
+	separators := bytes.TrimSpace(p.text[p.decoder.InputOffset():p.offset])
+	switch closes := first == '}' || first == ']'; {
+	case first > unicode.MaxASCII && p.offset < len(p.text):
+		return illegalCharacter(first)
+	case first == '/' || first == '#':
+		return text + " (JSON has no comments)"
+	case first == '\'' || first == '\\':
+		return text + quotesHint
+	case closes && string(separators) == ",":
+		return "invalid character " + strconv.QuoteRune(first) + " (remove the trailing comma)"
+	case !closes && strings.Contains(text, "(expecting ',' or"):
+		return text + " (is a comma missing before it?)"
+	}
+	return text
+}
+
+// checkSurrogates returns an error if the decoder replaced an unpaired surrogate in s,
 // the last token.
 func (p *jsonParser) checkSurrogates(s string) error {
 	if !strings.ContainsRune(s, utf8.RuneError) {
@@ -83,23 +100,6 @@ func (p *jsonParser) checkSurrogates(s string) error {
 	return &Error{p.pos, "the string contains an unpaired surrogate"}
 }
 
-// jsonHint returns the likely cause of an error message of encoding/json.
-func jsonHint(text string) string {
-	char, where, _ := strings.Cut(strings.TrimPrefix(text, "invalid character "), "' ")
-	switch char = strings.TrimSuffix(strings.TrimPrefix(char, "'"), "'"); {
-	case char == "/" || char == "#":
-		return " (JSON has no comments)"
-	case (char == "}" || char == "]") && strings.HasPrefix(where, "looking for beginning"):
-		return " (remove the trailing comma)"
-	case char == "}" || char == "]":
-	case strings.HasPrefix(where, "after object key:value pair"), strings.HasPrefix(where, "after array element"):
-		return " (is a comma missing before it?)"
-	case char == `\'`, char == `\`:
-		return quotesHint
-	}
-	return ""
-}
-
 // value parses the next value. If the value belongs to an object, the caller has already set its
 // key in v.
 func (p *jsonParser) value(v Value) error {
@@ -108,18 +108,18 @@ func (p *jsonParser) value(v Value) error {
 		return err
 	}
 	v.Pos = at
-	switch t := token.(type) {
-	case bool:
-		v.Kind, v.Text = Bool, strconv.FormatBool(t)
-	case string:
-		v.Kind, v.Text, v.Err = String, t, cmp.Or(v.Err, p.checkSurrogates(t))
-	case json.Number:
-		v.Kind, v.Text = Number, t.String()
-	case json.Delim: // the decoder rejects a closing delimiter in place of a value
+	switch token.Kind() { // the decoder rejects a closing delimiter in place of a value
+	case jsontext.KindTrue, jsontext.KindFalse:
+		v.Kind, v.Text = Bool, token.String()
+	case jsontext.KindString:
+		v.Kind, v.Text = String, token.String()
+		v.Err = cmp.Or(v.Err, p.checkSurrogates(v.Text))
+	case jsontext.KindNumber:
+		v.Kind, v.Text = Number, token.String()
+	case jsontext.KindBeginArray:
 		v.Kind = List
-		if t == '{' {
-			v.Kind = Object
-		}
+	case jsontext.KindBeginObject:
+		v.Kind = Object
 	}
 	if err := p.enter(v); err != nil {
 		return err
@@ -133,14 +133,14 @@ func (p *jsonParser) value(v Value) error {
 
 // children parses the content of a list or an object, and its closing delimiter.
 func (p *jsonParser) children(parent Kind) error {
-	for p.decoder.More() {
+	for p.more() {
 		var child Value
 		if parent == Object {
 			token, at, err := p.token()
 			if err != nil {
 				return err
 			}
-			key, _ := token.(string) // the decoder rejects other keys
+			key := token.String() // the decoder accepts only strings as keys
 			child = Value{Key: key, KeyPos: at, Err: p.checkSurrogates(key)}
 		}
 		if err := p.value(child); err != nil {
@@ -149,4 +149,11 @@ func (p *jsonParser) children(parent Kind) error {
 	}
 	_, _, err := p.token()
 	return err
+}
+
+// more reports whether the current list or object has another element. If the input is invalid
+// there, the next call of token returns the error.
+func (p *jsonParser) more() bool {
+	next := p.decoder.PeekKind()
+	return next != jsontext.KindEndArray && next != jsontext.KindEndObject
 }

@@ -17,8 +17,8 @@ import (
 	"sync/atomic"
 	"time"
 	"unicode"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/internal/text/charset"
@@ -290,7 +290,7 @@ func trimSecret(text, where string) (string, error) {
 // ReadToken reads a file that contains only a secret.
 func ReadToken(path string) (string, error) {
 	file, err := os.Open(path)
-	if err != nil && uuid.Validate(strings.TrimSpace(path)) == nil {
+	if _, notUUID := uuid.Parse(strings.TrimSpace(path)); err != nil && notUUID == nil {
 		return "", fmt.Errorf("cannot read the token file: %w; its name looks like a secret, but must be the path of a file that contains one", errors.Unwrap(err))
 	}
 	if err != nil {

@@ -125,7 +125,7 @@ func awaitHealthy(t *testing.T, id string) {
 // is present or can be pulled, and otherwise an image built from this machine's tools.
 func baseImage(t *testing.T) string {
 	t.Helper()
-	const usual = "golang:1.26.7"
+	const usual = "golang:1.27.5"
 	if exec.Command("docker", "image", "inspect", usual).Run() == nil {
 		return usual
 	}

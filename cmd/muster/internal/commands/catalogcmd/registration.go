@@ -1,6 +1,7 @@
 package catalogcmd
 
 import (
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"io"
 	"net"
@@ -8,7 +9,6 @@ import (
 	"strconv"
 	"time"
 
-	jsonv2 "github.com/go-json-experiment/json"
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/config"

@@ -74,7 +74,7 @@ func TestKVExport(t *testing.T) {
 		{"no right", nil, "GET /v1/kv/?recurse=", clitest.Response{Status: 403, Body: "Permission denied"},
 			clitest.Want{Err: `cannot export the keys under "": Unexpected response code: 403 (Permission denied)`, Code: 1}},
 		{"answer that is cut short", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "[" + entryA + ","},
-			clitest.Want{Out: exported[:strings.Index(exported, ",\n\t{")], Err: "unexpected EOF", Code: 1}},
+			clitest.Want{Out: exported[:strings.Index(exported, ",\n\t{")], Err: "unexpected end of JSON input", Code: 1}},
 		{"answer that is no list", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "{}"}, clitest.Want{Err: `expected [, got {`, Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -135,7 +135,7 @@ func TestKVImport(t *testing.T) {
 			responses: one, requested: []string{"PUT /v1/kv/a "},
 			want: clitest.Want{Out: "Imported: a\n", Err: "cannot import entry 2 of standard input: expected an object with key, flags and value", Code: 1}},
 		{name: "array that does not end", args: []string{`[{"key":"a"}`}, responses: one, requested: []string{"PUT /v1/kv/a "},
-			want: clitest.Want{Out: "Imported: a\n", Err: "unterminated JSON array: unexpected EOF", Code: 1}},
+			want: clitest.Want{Out: "Imported: a\n", Err: "unexpected end of JSON input; keys already written: 1", Code: 1}},
 		{name: "something behind it", args: []string{`[{"key":"a"}][]`}, responses: one, requested: []string{"PUT /v1/kv/a "},
 			want: clitest.Want{Out: "Imported: a\n", Err: "unexpected data after", Code: 1}},
 		{name: "what the agent refuses", args: []string{`[{"key":"a"},{"key":"b"}]`},

@@ -2,11 +2,10 @@ package migratecmd
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"net/url"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/prepared"

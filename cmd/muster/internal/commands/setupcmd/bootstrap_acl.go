@@ -8,8 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/internal/sys/atomicfile"
@@ -65,7 +64,7 @@ func secretIn(dir, path string) (string, error) {
 	if err := os.WriteFile(path+unusedSuffix, nil, 0o600); err != nil {
 		return "", err
 	}
-	secret := uuid.NewString()
+	secret := uuid.NewV4().String()
 	if err := recordGenerated(dir, secret); err != nil {
 		return "", err
 	}
