@@ -137,11 +137,13 @@ func shown(v any) string {
 
 // want describes the JSON values that a Go type accepts.
 func want(t reflect.Type) string {
-	if t == nil {
+	switch t {
+	case nil:
 		return "a value of a different type"
-	}
-	if t == reflect.TypeFor[time.Duration]() {
+	case reflect.TypeFor[time.Duration]():
 		return `a duration such as "10s"`
+	case reflect.TypeFor[time.Time]():
+		return `a time such as "2027-01-31T12:00:00Z"`
 	}
 	switch t.Kind() {
 	case reflect.Pointer:

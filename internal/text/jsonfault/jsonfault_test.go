@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 )
 
 type part struct{ Port int }
@@ -15,6 +16,8 @@ type body struct {
 	Value   []byte
 	Enabled *bool
 	Count   uint8
+	Expires *time.Time
+	Wait    time.Duration
 	Parts   []struct {
 		part
 		Flags uint64 `json:"flags"`
@@ -33,6 +36,8 @@ func TestExplain(t *testing.T) {
 		{`{"Header": {"1": [], "10": [2], "1.0": "x"}}`, "number 2 into Header.10[0]: it must be a string"},
 		{`{"Header": {"X": ["a"], "X.0": true}}`, "bool true into Header.X.0: it must be an array"},
 		{`{"Tags": [1], "Tags": []}`, "number into Tags.0: it must be a string"},
+		{`{"Expires": 5}`, `number 5 into Expires: it must be a time such as "2027-01-31T12:00:00Z"`},
+		{`{"Wait": true}`, `bool true into Wait: it must be a duration such as "10s"`},
 		{`{"Value": {}}`, "object into Value: it must be a Base64 string"},
 		{`{"Enabled": "yes"}`, `string "yes" into Enabled: it must be true or false`},
 		{`{"Count": -1}`, "number -1 into Count: it must be a non-negative integer"},
