@@ -71,6 +71,20 @@ func (s *store) login(proof acl.Secret) (*acl.SetToken, error) {
 	return s.Login(context.Background(), nil, &acl.Login{AuthMethod: "ci", Proof: proof, Accessor: uuid(90), Secret: "s90", Meta: map[string]string{"job": "7"}}, time.Unix(1, 0), "dc1")
 }
 
+// A newer Go release can reject a certificate that an older one accepted. The log entry of a binding
+// rule must have the same effect regardless.
+func TestBindingRuleDoesNotDependOnCertificates(t *testing.T) {
+	for kind, c := range map[string]struct{ config, selector string }{
+		"jwt":        {`{"JWKSURL":"https://issuer","JWKSCACert":"rejected","ClaimMappings":{"b":"branch"}}`, `value.branch == "main"`},
+		"kubernetes": {`{"Host":"https://api","CACert":"rejected","ServiceAccountJWT":"x"}`, `serviceaccount.name == "web"`},
+	} {
+		method := &acl.AuthMethod{Name: "ci", Type: kind, Config: c.config}
+		if err := binding(0, "role", "ops", c.selector).Rule.Fits(method); err != nil {
+			t.Errorf("%s: %v", kind, err)
+		}
+	}
+}
+
 func TestLogin(t *testing.T) {
 	ci := newIssuer(t)
 	template := binding(0, "templated-policy", "builtin/service", "")
