@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // WeightLabels names the metadata key and the tag in which a traffic policy publishes each
@@ -53,7 +54,7 @@ func (p *TrafficPolicy) checkLabels() error {
 // hasTagPrefix reports whether tag begins with prefix. It ignores letter case, as tag filters and
 // Traefik do.
 func hasTagPrefix(tag, prefix string) bool {
-	return len(tag) >= len(prefix) && strings.EqualFold(tag[:len(prefix)], prefix)
+	return len(tag) >= len(prefix) && lettercase.Equal(tag[:len(prefix)], prefix)
 }
 
 // label writes each entry's weight to the metadata key and tag that the policy names, if any. It

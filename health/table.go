@@ -3,10 +3,10 @@ package health
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // markChecks is the name of the [LastModified] row that holds the index of the last change to any check.
@@ -43,7 +43,7 @@ func (t Table) Rows(yield func(row any) bool) bool {
 	return mvcc.Each(t.checks, yield) && mvcc.Each(t.marks, yield) && mvcc.Each(t.policies, yield) && mvcc.Each(t.drains.Map, yield)
 }
 
-func fold(name string) string { return strings.ToLower(name) }
+func fold(name string) string { return lettercase.Lower(name) }
 
 func checkKey(node, id string) string { return fold(node) + "\x00" + id }
 
@@ -190,11 +190,11 @@ func (t Table) StateChecks(c catalog.Table, q *StateChecks, w *mvcc.Watch) ([]*C
 		matching = func(node string) bool { return names[fold(node)] }
 	}
 	out, candidates := []*Check{}, t.failing
-	if strings.EqualFold(q.State, AnyState) || strings.EqualFold(q.State, string(Passing)) {
+	if lettercase.Equal(q.State, AnyState) || lettercase.Equal(q.State, string(Passing)) {
 		candidates = t.checks
 	}
 	for _, check := range candidates.Prefix("", nil) {
-		if (strings.EqualFold(q.State, AnyState) || strings.EqualFold(q.State, string(check.Status))) && matching(check.Node) {
+		if (lettercase.Equal(q.State, AnyState) || lettercase.Equal(q.State, string(check.Status))) && matching(check.Node) {
 			out = append(out, check)
 		}
 	}

@@ -2,16 +2,16 @@ package health
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // Find returns the position of the policy's rule that has the same Tag, Node and ServiceID as rule,
 // or -1.
 func (p *TrafficPolicy) Find(rule WeightRule) int {
 	return slices.IndexFunc(p.Weights, func(r WeightRule) bool {
-		return strings.EqualFold(r.Tag, rule.Tag) && catalog.SameName(r.Node, rule.Node) && r.ServiceID == rule.ServiceID
+		return lettercase.Equal(r.Tag, rule.Tag) && catalog.SameName(r.Node, rule.Node) && r.ServiceID == rule.ServiceID
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // command declares the command type *C. It needs kind, since, and either apply or
@@ -237,7 +238,7 @@ func foldUUID(id *string) {
 	if len(*id) != 36 || strings.Count(*id, "-") != 4 {
 		return
 	}
-	if lower := strings.ToLower(*id); lower != *id {
+	if lower := lettercase.Lower(*id); lower != *id {
 		*id = lower
 	}
 }

@@ -3,12 +3,12 @@ package state
 import (
 	"cmp"
 	"encoding/binary"
-	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 var syncTable = table[mvcc.Map[*nodeSync], syncTxn]{
@@ -63,7 +63,7 @@ type nodeSync struct {
 	Index uint64 `codec:"Index"`
 }
 
-func syncKey(node string) string { return strings.ToLower(node) }
+func syncKey(node string) string { return lettercase.Lower(node) }
 
 // Generation returns the [mvcc.Generation] of v. Its Cluster field is zero until a [Begin] command
 // has set the cluster ID.

@@ -3,7 +3,6 @@ package state
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -11,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/health/migration"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 	"github.com/muster-sd/muster/kv"
 )
 
@@ -158,7 +158,7 @@ func (tx *Txn) importQueries(queries []prepared.Query, deleted []string) error {
 	// under its new name.
 	for _, q := range queries {
 		holder := tx.base.Prepared.Find(q.Name)
-		if holder != nil && holder.ID != q.ID && strings.EqualFold(holder.Name, q.Name) && tx.base.Migration.IsImported(migration.Query, holder.ID) {
+		if holder != nil && holder.ID != q.ID && lettercase.Equal(holder.Name, q.Name) && tx.base.Migration.IsImported(migration.Query, holder.ID) {
 			_ = tx.Prepared().Delete(holder.ID)
 		}
 	}

@@ -3,10 +3,10 @@ package state
 import (
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 var preparedTable = table[prepared.Table, *prepared.Txn]{
@@ -120,7 +120,7 @@ func (tx *Txn) checkBoundSession(id string) error {
 // checkPreparedName rejects a name that is another query's ID. Lookups prefer IDs, so
 // the name would execute the other query.
 func (v *View) checkPreparedName(q *prepared.Query) error {
-	other, _ := v.Prepared.Lookup(&prepared.Lookup{ID: strings.ToLower(q.Name)}, nil)
+	other, _ := v.Prepared.Lookup(&prepared.Lookup{ID: lettercase.Lower(q.Name)}, nil)
 	if other != nil && other.ID != q.ID {
 		return fmt.Errorf("raft apply failed: name '%s' aliases an existing query ID", q.Name)
 	}

@@ -3,11 +3,11 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // register applies a registration: it writes the node, then the instance, then the checks. It
@@ -66,7 +66,7 @@ func (tx *Txn) registerNode(c *health.Register) *mvcc.Error {
 	if c.SkipNodeUpdate && byName != nil {
 		return nil
 	}
-	if byName != nil && n.ID != "" && byName.ID != "" && !strings.EqualFold(byName.ID, n.ID) && tx.alive(byName.Name) {
+	if byName != nil && n.ID != "" && byName.ID != "" && !lettercase.Equal(byName.ID, n.ID) && tx.alive(byName.Name) {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(
 			"failed inserting node: Error while renaming Node ID: %q (%s): Node name %s is reserved by node %s with name %s (%s)",
 			n.ID, n.Address, n.Name, byName.ID, byName.Name, byName.Address)}
@@ -79,11 +79,11 @@ func (tx *Txn) registerNode(c *health.Register) *mvcc.Error {
 }
 
 // sameNode reports whether two node names are equal by the catalog's rules. Before protocol version
-// recordVersion, it uses strings.EqualFold, because old log entries must keep their effect. That
+// recordVersion, it uses lettercase.Equal, because old log entries must keep their effect. That
 // older comparison could let two nodes get the same ID.
 func (tx *Txn) sameNode(a, b string) bool {
 	if tx.base.Protocol() < recordVersion {
-		return strings.EqualFold(a, b)
+		return lettercase.Equal(a, b)
 	}
 	return catalog.SameName(a, b)
 }
@@ -97,7 +97,7 @@ func (tx *Txn) separateNodeIDs() {
 	nodes, _ := tx.base.Catalog.Nodes(&catalog.Nodes{}, nil)
 	owners := map[string]*catalog.Node{}
 	for _, n := range nodes {
-		id := strings.ToLower(n.ID)
+		id := lettercase.Lower(n.ID)
 		owner := owners[id]
 		if owner == nil || owner.ModifyIndex < n.ModifyIndex {
 			owners[id] = n

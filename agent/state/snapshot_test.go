@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/internal/testenv"
 )
 
@@ -71,6 +72,26 @@ func TestSnapshotOfManyBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustEqual(t, "many blocks", v, m.View())
+}
+
+// Unicode 16 made U+A7CB the capital of U+0264. Earlier releases stored such names as two rows.
+func TestNamesThatNewerUnicodePairsStayApart(t *testing.T) {
+	m := NewMachine()
+	for i, name := range []string{"\ua7cb", "\u0264"} {
+		c := registration(i, 80)
+		c.Node.Name, c.Checks[0].Node = name, name
+		m.Apply(entry(t, uint64(1+i), c))
+	}
+	nodes := 0
+	m.View().Rows(func(row any) bool {
+		if _, ok := row.(*catalog.Node); ok {
+			nodes++
+		}
+		return true
+	})
+	if nodes != 2 {
+		t.Errorf("the catalog has %d nodes, want 2", nodes)
+	}
 }
 
 // brokenSink is a snapshot sink that fails like a full disk after room bytes.

@@ -1,10 +1,9 @@
 package state
 
 import (
-	"strings"
-
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // Usage is the query for the numbers of nodes, services and instances. The result is a
@@ -49,7 +48,7 @@ func (v *View) usage(w *mvcc.Watch) (*UsageCounts, uint64) {
 	last := ""
 	for i, in := range instances {
 		s := in.Service
-		if name := strings.ToLower(s.Name); i == 0 || name != last {
+		if name := lettercase.Lower(s.Name); i == 0 || name != last {
 			u.Services++
 			last = name
 		}

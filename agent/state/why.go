@@ -2,7 +2,6 @@ package state
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
@@ -10,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // Why is the query for the state of a service's instances, and for the recent changes that led to
@@ -167,7 +167,7 @@ func (v *View) why(q *Why, w *mvcc.Watch) (*Reasons, uint64) {
 }
 
 // fold converts a name to lower case, which is how the tables compare names.
-func fold(name string) string { return strings.ToLower(name) }
+func fold(name string) string { return lettercase.Lower(name) }
 
 // rowKey identifies an instance or a check by its node and its ID.
 type rowKey struct{ node, id string }

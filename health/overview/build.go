@@ -3,11 +3,11 @@ package overview
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // Source is the state that a report describes.
@@ -160,7 +160,7 @@ func trueFirst(a, b bool) int {
 	return 1
 }
 
-func fold(name string) string { return strings.ToLower(name) }
+func fold(name string) string { return lettercase.Lower(name) }
 
 // place identifies an instance or a check, by the name of its node in lower case and by its ID.
 // With an empty ID, it identifies the node itself.

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // Found is the result of executing a prepared query.
@@ -125,7 +126,7 @@ func (t Table) Generalize(e Execute) *Execute {
 func (s *Service) selects(e *health.Entry) bool {
 	for _, tag := range s.Tags {
 		tag, without := strings.CutPrefix(tag, "!")
-		if slices.ContainsFunc(e.Service.Tags, func(t string) bool { return strings.EqualFold(t, tag) }) == without {
+		if slices.ContainsFunc(e.Service.Tags, func(t string) bool { return lettercase.Equal(t, tag) }) == without {
 			return false
 		}
 	}

@@ -1,9 +1,8 @@
 package prepared
 
 import (
-	"strings"
-
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // markQueries is the name of the [LastModified] row that holds the index of the last change to any prepared
@@ -30,7 +29,7 @@ func (t Table) Rows(yield func(row any) bool) bool {
 	return mvcc.Each(t.queries, yield) && mvcc.Each(t.marks, yield)
 }
 
-func fold(name string) string { return strings.ToLower(name) }
+func fold(name string) string { return lettercase.Lower(name) }
 
 func sessionKey(session, id string) string { return session + "\x00" + id }
 
@@ -86,7 +85,7 @@ func (t Table) Explain(name string, w *mvcc.Watch) (*Query, uint64, error) {
 	switch {
 	case q == nil || q.Template.Type == "":
 		return q, index, nil
-	case strings.EqualFold(name, q.ID):
+	case lettercase.Equal(name, q.ID):
 		return nil, index, invalid("prepared query templates can only be resolved up by name, not by ID")
 	}
 	q, err := q.render(name)

@@ -2,9 +2,9 @@ package shared
 
 import (
 	"iter"
-	"strings"
 
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // Table is an immutable set of shared nodes. Its rows must not be modified. [Table.Txn] creates the next version.
@@ -20,7 +20,7 @@ func NewTable() Table {
 	return Table{mvcc.New[*Node](), mvcc.New[*Check](), mvcc.New[*Replacement](), mvcc.New[*Receipt]()}
 }
 
-func fold(name string) string { return strings.ToLower(name) }
+func fold(name string) string { return lettercase.Lower(name) }
 
 func key(node, id string) string { return fold(node) + "\x00" + id }
 

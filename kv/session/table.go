@@ -1,9 +1,8 @@
 package session
 
 import (
-	"strings"
-
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // markSessions is the name of the [LastModified] row that holds the index of the last change to any session.
@@ -30,7 +29,7 @@ func (t Table) Rows(yield func(row any) bool) bool {
 	return mvcc.Each(t.sessions, yield) && mvcc.Each(t.marks, yield)
 }
 
-func nodeKey(node, id string) string { return strings.ToLower(node) + "\x00" + id }
+func nodeKey(node, id string) string { return lettercase.Lower(node) + "\x00" + id }
 
 func checkKey(node, check, id string) string { return nodeKey(node, check) + "\x00" + id }
 

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 	"github.com/muster-sd/muster/kv/session"
 )
 
@@ -27,7 +27,7 @@ func (d *Deps) removeOrphans(ctx context.Context, members map[string]bool) error
 	restored := !d.restoredAt.IsZero() || view.Predecessor() != ""
 	checks, _ := view.Health.StateChecks(view.Catalog, &health.StateChecks{State: health.AnyState}, nil)
 	for _, c := range checks {
-		switch name := strings.ToLower(c.Node); {
+		switch name := lettercase.Lower(c.Node); {
 		case c.ID != health.SerfHealth || members[name]: // a node without serfHealth never had an agent
 		case (d.seen[name] && !restored) || (d.pastOrphanGrace() && time.Since(d.restoredAt) >= OrphanGrace):
 			errs = append(errs, d.Apply(ctx, &catalog.Deregister{Node: c.Node}))
@@ -46,10 +46,10 @@ func (d *Deps) removeLostServer(ctx context.Context, view *state.View, node stri
 		return nil
 	}
 	detail, _ := view.Catalog.NodeServices(&catalog.NodeServices{Node: node}, nil)
-	if slices.ContainsFunc(d.Raft.Servers(), func(s RaftServer) bool { return strings.EqualFold(s.ID, detail.Node.ID) }) {
+	if slices.ContainsFunc(d.Raft.Servers(), func(s RaftServer) bool { return lettercase.Equal(s.ID, detail.Node.ID) }) {
 		return nil
 	}
-	d.seen[strings.ToLower(node)] = true // a returning agent is then told to register again
+	d.seen[lettercase.Lower(node)] = true // a returning agent is then told to register again
 	removal := &catalog.Deregister{Node: node}
 	if sessions, _ := view.Sessions.List(&session.List{Node: node}, nil); len(sessions) > 0 || len(detail.Services) > 1 {
 		removal.ServiceID = catalog.ServerService

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
 // reconcileMembers keeps the catalog consistent with the gossip members. It reconciles at the
@@ -76,17 +77,17 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 	errs := []error{d.initAutopilotConfig(ctx), d.recordProtocol(ctx)}
 	moving, err := d.settleAddresses(ctx) // its pings take time, so the members are read afterwards
 	errs = append(errs, err)
-	members := map[string]bool{strings.ToLower(d.Self().Name): true}
+	members := map[string]bool{lettercase.Lower(d.Self().Name): true}
 	living := map[string]bool{}
 	all := d.Pool.Members()
 	for _, m := range all {
-		living[strings.ToLower(m.Name)] = living[strings.ToLower(m.Name)] || m.Status == gossip.Alive
+		living[lettercase.Lower(m.Name)] = living[lettercase.Lower(m.Name)] || m.Status == gossip.Alive
 	}
 	first, empty := len(d.seen) == 0, !d.hasLiveness(d.Self().Name)
 	updates := make([]memberUpdate, 0, len(all))
 	var suspects, returning []gossip.Member
 	for _, m := range all {
-		name := strings.ToLower(m.Name)
+		name := lettercase.Lower(m.Name)
 		isNew := empty || (!first && !d.seen[name])
 		members[name], d.seen[name] = true, true
 		d.meet(m.ID)
@@ -212,12 +213,12 @@ func (d *Deps) hasLiveness(node string) bool {
 func (d *Deps) releaseName(ctx context.Context, m *gossip.Member) error {
 	view := d.View()
 	n, _ := view.Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil)
-	if n == nil || n.ID == "" || m.ID == "" || strings.EqualFold(n.ID, m.ID) {
+	if n == nil || n.ID == "" || m.ID == "" || lettercase.Equal(n.ID, m.ID) {
 		return nil
 	}
 	for _, other := range d.Pool.Members() {
 		switch {
-		case other.Status != gossip.Alive || !strings.EqualFold(other.ID, n.ID):
+		case other.Status != gossip.Alive || !lettercase.Equal(other.ID, n.ID):
 		case catalog.SameName(other.Name, n.Name):
 			return fmt.Errorf("the members %q (id %s at %s) and %q (id %s at %s) have the same name in the catalog: rename one of them with -node",
 				other.Name, other.ID, other.Addr, m.Name, m.ID, m.Addr)
@@ -283,7 +284,7 @@ func (d *Deps) memberLeft(ctx context.Context, m *gossip.Member) error {
 func (d *Deps) nodeOf(m *gossip.Member) catalog.Node {
 	// Use the leader's own node only if the ID matches too. A member with the leader's name and
 	// another ID stands for an earlier node, which a restored snapshot can contain.
-	if self := d.Self(); catalog.SameName(m.Name, self.Name) && (m.ID == "" || strings.EqualFold(m.ID, self.ID)) {
+	if self := d.Self(); catalog.SameName(m.Name, self.Name) && (m.ID == "" || lettercase.Equal(m.ID, self.ID)) {
 		return self
 	}
 	return catalog.Node{ID: m.ID, Name: m.Name, Address: m.Addr.String()}
