@@ -40,6 +40,9 @@ type podStore struct {
 	prefix      *suite.PrefixTransformer
 	transformer atomic.Pointer[value.Transformer]
 	unreadable  atomic.Bool
+	watches     *suite.WatchRecorder
+	// keyError, if set, makes each attempt to derive a pod's name from its key fail.
+	keyError error
 }
 
 func newPodStore(t *testing.T) *podStore {
@@ -50,7 +53,8 @@ func newPodStore(t *testing.T) *podStore {
 	t.Cleanup(func() { client.Close() })
 	s := &podStore{client: client.Client, lists: suite.NewKubernetesRecorder(client.Kubernetes), prefix: suite.NewPrefixTransformer([]byte(valuePrefix), false)}
 	s.reads = suite.NewKVRecorder(client.KV, s.lists)
-	client.KV, client.Kubernetes = s.reads, s.lists
+	s.watches = suite.NewWatchRecorder(client.Watcher)
+	client.KV, client.Kubernetes, client.Watcher = s.reads, s.lists, s.watches
 	s.transformer.Store(new(value.Transformer(s.prefix)))
 
 	scheme := runtime.NewScheme()
@@ -65,12 +69,21 @@ func newPodStore(t *testing.T) *podStore {
 	leases.ReuseDurationSeconds = 1
 	layer, err := etcd3.New(client, compactor, &s.codec,
 		func() runtime.Object { return &example.Pod{} }, func() runtime.Object { return &example.PodList{} },
-		"", "/pods/", schema.GroupResource{Resource: "pods"}, s, leases, etcd3.NewDefaultDecoder(&s.codec, versioner), versioner)
+		s.parseKey, "", "/pods/", schema.GroupResource{Resource: "pods"}, s, leases, etcd3.NewDefaultDecoder(&s.codec, versioner), versioner)
 	check(t, err)
 	t.Cleanup(layer.Close)
 	s.Interface = layer
 	return s
 }
+
+func (s *podStore) parseKey(key string) (name, namespace string, err error) {
+	if s.keyError != nil {
+		return "", "", s.keyError
+	}
+	return suite.PodReverseKeyFunc("/pods", true)(key)
+}
+
+func (s *podStore) UnderlyingStorage() storage.Interface { return s.Interface }
 
 func (s *podStore) TransformToStorage(ctx context.Context, data []byte, c value.Context) ([]byte, error) {
 	return (*s.transformer.Load()).TransformToStorage(ctx, data, c)

@@ -47,7 +47,6 @@ func TestStorage(t *testing.T) {
 		"DeleteWithSuggestion":                       plain(suite.RunTestDeleteWithSuggestion),
 		"DeleteWithSuggestionAndConflict":            plain(suite.RunTestDeleteWithSuggestionAndConflict),
 		"DeleteWithSuggestionOfDeletedObject":        plain(suite.RunTestDeleteWithSuggestionOfDeletedObject),
-		"Get":                                        plain(suite.RunTestGet),
 		"GetListRecursivePrefix":                     plain(suite.RunTestGetListRecursivePrefix),
 		"GuaranteedUpdateChecksStoredData":           plain(suite.RunTestGuaranteedUpdateChecksStoredData),
 		"GuaranteedUpdateWithConflict":               plain(suite.RunTestGuaranteedUpdateWithConflict),
@@ -67,7 +66,6 @@ func TestStorage(t *testing.T) {
 		"ValidateDeletionWithSuggestion":             plain(suite.RunTestValidateDeletionWithSuggestion),
 		"Watch":                                      plain(suite.RunTestWatch),
 		"WatchContextCancel":                         plain(suite.RunTestWatchContextCancel),
-		"WatchDeleteEventObjectHaveLatestRV":         plain(suite.RunTestWatchDeleteEventObjectHaveLatestRV),
 		"WatchError":                                 plain(suite.RunTestWatchError),
 		"WatchErrorIsBlockingFurtherEvents":          plain(suite.RunWatchErrorIsBlockingFurtherEvents),
 		"WatchFromNonZero":                           plain(suite.RunTestWatchFromNonZero),
@@ -78,6 +76,12 @@ func TestStorage(t *testing.T) {
 		},
 		"Create": func(ctx context.Context, t *testing.T, s *podStore) {
 			suite.RunTestCreate(ctx, t, s, s.checkStored)
+		},
+		"DeleteOnce": func(ctx context.Context, t *testing.T, s *podStore) {
+			suite.RunTestDeleteOnce(ctx, t, s, "", &s.codec)
+		},
+		"Get": func(ctx context.Context, t *testing.T, s *podStore) {
+			suite.RunTestGet(ctx, t, s, s.advance)
 		},
 		"GetListNonRecursive": func(ctx context.Context, t *testing.T, s *podStore) {
 			suite.RunTestGetListNonRecursive(ctx, t, s.advance, s)
@@ -100,17 +104,39 @@ func TestStorage(t *testing.T) {
 		"ListPaginationRareObject": func(ctx context.Context, t *testing.T, s *podStore) {
 			suite.RunTestListPaginationRareObject(ctx, t, s, s.checkCalls)
 		},
+		"OptimisticConcurrency": func(ctx context.Context, t *testing.T, s *podStore) {
+			suite.RunTestOptimisticConcurrency(ctx, t, s, false, s.lists)
+		},
 		"ProgressNotify": func(ctx context.Context, t *testing.T, s *podStore) {
 			suite.RunOptionalTestProgressNotify(ctx, t, s, s.advance)
 		},
 		"Stats": func(ctx context.Context, t *testing.T, s *podStore) {
 			suite.RunTestStats(ctx, t, s, &s.codec, s, false)
 		},
+		"UpdateOnce": func(ctx context.Context, t *testing.T, s *podStore) {
+			suite.RunTestUpdateOnce(ctx, t, s, "", &s.codec)
+		},
+		"WatchDeleteEventObjectHaveLatestRV": func(ctx context.Context, t *testing.T, s *podStore) {
+			suite.RunTestWatchDeleteEventObjectHaveLatestRV(ctx, t, s, true, false, s.watches)
+		},
 		"WatchDispatchBookmarkEvents": func(ctx context.Context, t *testing.T, s *podStore) {
 			suite.RunTestWatchDispatchBookmarkEvents(ctx, t, s, false)
 		},
 		"WatchFromZero": func(ctx context.Context, t *testing.T, s *podStore) {
 			suite.RunTestWatchFromZero(ctx, t, s, s.compact)
+		},
+		"WatchMultiKeyTransaction": func(ctx context.Context, t *testing.T, s *podStore) {
+			suite.RunTestWatchMultiKeyTransaction(ctx, t, s, s.client)
+		},
+		"WatchResync": func(ctx context.Context, t *testing.T, s *podStore) {
+			suite.RunTestWatchResync(ctx, t, s, false, false, s.compact, nil, nil)
+		},
+		"WatchWithoutPrevKV": func(ctx context.Context, t *testing.T, s *podStore) {
+			suite.RunTestWatchDeleteEventObjectHaveLatestRV(ctx, t, s, true, true, s.watches)
+		},
+		"WatchWithoutPrevKVReverseError": func(ctx context.Context, t *testing.T, s *podStore) {
+			s.keyError = errCorrupt
+			suite.RunTestWatchWithoutPrevKVReverseError(ctx, t, s, errCorrupt)
 		},
 	})
 }
