@@ -134,6 +134,7 @@ func TestBadJSON(t *testing.T) {
 		{"missing comma in a list", `{"a": [1 2]}`, `f.json:1:10: JSON: invalid character '2' after array element (expecting ',' or ']') (is a comma missing before it?)`},
 		{"comma at the end", `{"a": 1,}`, `f.json:1:9: JSON: invalid character '}' (remove the trailing comma)`},
 		{"comma at the end of a list", `{"a": [1,]}`, `f.json:1:10: JSON: invalid character ']' (remove the trailing comma)`},
+		{"comma after a key", `{"a",}`, `f.json:1:6: JSON: invalid character ',' after object name`},
 		{"comment", "{\n// x\n}", `f.json:2:1: JSON: invalid character '/' at start of value (JSON has no comments)`},
 		{"single quotes", `{"a": 'x'}`, `f.json:1:7: JSON: invalid character '\'' at start of value (strings need double quotes)`},
 		{"text after the end", "{}\n{\"a\": 1}", `f.json:2:1: unexpected text after the end of the object`},

@@ -72,6 +72,8 @@ func (p *jsonParser) explain(fault *jsontext.SyntacticError) string {
 	text := fault.Err.Error()
 	first, _ := utf8.DecodeRune(p.text[p.offset:])
 	separators := bytes.TrimSpace(p.text[p.decoder.InputOffset():p.offset])
+	container, length := p.decoder.StackIndex(p.decoder.StackDepth())
+	afterKey := container == jsontext.KindBeginObject && length%2 == 1
 	switch closes := first == '}' || first == ']'; {
 	case first > unicode.MaxASCII && p.offset < len(p.text):
 		return illegalCharacter(first)
@@ -79,7 +81,7 @@ func (p *jsonParser) explain(fault *jsontext.SyntacticError) string {
 		return text + " (JSON has no comments)"
 	case first == '\'' || first == '\\':
 		return text + quotesHint
-	case closes && string(separators) == ",":
+	case closes && !afterKey && string(separators) == ",":
 		return "invalid character " + strconv.QuoteRune(first) + " (remove the trailing comma)"
 	case !closes && strings.Contains(text, "(expecting ',' or"):
 		return text + " (is a comma missing before it?)"

@@ -135,7 +135,7 @@ func TestKVImport(t *testing.T) {
 			responses: one, requested: []string{"PUT /v1/kv/a "},
 			want: clitest.Want{Out: "Imported: a\n", Err: "cannot import entry 2 of standard input: expected an object with key, flags and value", Code: 1}},
 		{name: "array that does not end", args: []string{`[{"key":"a"}`}, responses: one, requested: []string{"PUT /v1/kv/a "},
-			want: clitest.Want{Out: "Imported: a\n", Err: "unexpected end of JSON input; keys already written: 1", Code: 1}},
+			want: clitest.Want{Out: "Imported: a\n", Err: "unterminated JSON array: unexpected EOF", Code: 1}},
 		{name: "something behind it", args: []string{`[{"key":"a"}][]`}, responses: one, requested: []string{"PUT /v1/kv/a "},
 			want: clitest.Want{Out: "Imported: a\n", Err: "unexpected data after", Code: 1}},
 		{name: "what the agent refuses", args: []string{`[{"key":"a"},{"key":"b"}]`},

@@ -1,6 +1,7 @@
 package kvcmd
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
@@ -169,6 +170,9 @@ func eachEntry(data io.Reader, do func(*api.KVPair) error) error {
 		var text json.RawMessage
 		var entry kvEntry
 		err := decoder.Decode(&text)
+		if _, ok := errors.AsType[*json.SyntaxError](err); ok && isDrained(decoder) {
+			return fmt.Errorf("unterminated JSON array: %w", io.ErrUnexpectedEOF)
+		}
 		if err == nil {
 			err = jsonfault.Explain(json.Unmarshal(text, &entry), text)
 		}
@@ -195,4 +199,11 @@ func eachEntry(data io.Reader, do func(*api.KVPair) error) error {
 		return fmt.Errorf("unexpected data after the JSON array")
 	}
 	return nil
+}
+
+// isDrained reports whether the decoder's unparsed input is only white space. After a syntax error,
+// that means that the input has ended between two entries. Decoder.More does not report that end.
+func isDrained(decoder *json.Decoder) bool {
+	rest, _ := io.ReadAll(decoder.Buffered()) // reads from memory
+	return len(bytes.TrimSpace(rest)) == 0
 }
