@@ -16,7 +16,8 @@ import (
 
 var assigned = rangetable.Assigned("15.0.0")
 
-// isOldPair reports whether two letters that Go treats as a pair were one in Unicode 15.0.
+// isOldPair reports whether Unicode 15.0 treats a and b as cases of the same letter. The caller must
+// know that the Unicode version of this Go release does so.
 func isOldPair(a, b rune) bool {
 	switch max(a, b) {
 	case '\u1fd3', '\u1fe3', '\ufb06': // old letters that Unicode 15.1 paired with other old letters
@@ -25,7 +26,7 @@ func isOldPair(a, b rune) bool {
 	return unicode.Is(assigned, a) && unicode.Is(assigned, b)
 }
 
-// Lower is like [strings.ToLower].
+// Lower returns what [strings.ToLower] returned with Unicode 15.0.
 func Lower(s string) string {
 	if isASCII(s) {
 		return strings.ToLower(s)
@@ -38,7 +39,7 @@ func Lower(s string) string {
 	}, s)
 }
 
-// Equal is like [strings.EqualFold].
+// Equal returns what [strings.EqualFold] returned with Unicode 15.0.
 func Equal(a, b string) bool {
 	if !strings.EqualFold(a, b) {
 		return false

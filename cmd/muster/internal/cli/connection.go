@@ -290,7 +290,8 @@ func trimSecret(text, where string) (string, error) {
 // ReadToken reads a file that contains only a secret.
 func ReadToken(path string) (string, error) {
 	file, err := os.Open(path)
-	if _, notUUID := uuid.Parse(strings.TrimSpace(path)); err != nil && notUUID == nil {
+	_, parseErr := uuid.Parse(strings.TrimSpace(path))
+	if isUUID := parseErr == nil; err != nil && isUUID {
 		return "", fmt.Errorf("cannot read the token file: %w; its name looks like a secret, but must be the path of a file that contains one", errors.Unwrap(err))
 	}
 	if err != nil {
