@@ -13,7 +13,7 @@ func TestOnlyThePreviousReleaseMayJoin(t *testing.T) {
 	inVirtualTime(t, func(t testing.TB) {
 		self := open(t, 0, server)
 		for i, c := range []struct{ release, named string }{
-			{version.Previous, ""}, {"0.100.0", ""}, {"1.0.0-rc1", ""}, {"0.15.9", "0.15.9"}, {"0.9.0", "0.9.0"}, {"", "0.3 or earlier"},
+			{version.Previous, ""}, {"0.100.0", ""}, {"1.0.0-rc1", ""}, {"0.16.9", "0.16.9"}, {"0.9.0", "0.9.0"}, {"", "0.3 or earlier"},
 		} {
 			other := open(t, i+1)
 			// An agent cannot announce a release that it would reject itself, so bypass that check.

@@ -111,8 +111,7 @@ type AutopilotHealth struct {
 	Healthy bool
 	// FailureTolerance is how many healthy voters can fail without loss of quorum.
 	FailureTolerance int
-	// Stalled is true if the leader cannot commit its log entries, so that writes fail. A leader of
-	// release 0.16 never sets it.
+	// Stalled is true if the leader cannot commit its log entries, so that writes fail.
 	Stalled bool `json:",omitempty"`
 	Servers []ServerHealth
 }

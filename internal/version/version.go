@@ -15,7 +15,7 @@ import (
 const Muster = "0.17.0"
 
 // Previous is the oldest release that can run in one cluster with this one.
-const Previous = "0.16.0"
+const Previous = "0.17.0"
 
 // Tag is the gossip tag in which every agent publishes [Muster].
 const Tag = "muster_version"
@@ -23,10 +23,6 @@ const Tag = "muster_version"
 // Compare compares two of Muster's versions, like [cmp.Compare]. An invalid version is less than
 // all valid ones.
 func Compare(a, b string) int { return semver.Compare("v"+a, "v"+b) }
-
-// ConsumersTag is the gossip tag that tells agents of release 0.16 that this agent records which
-// clients consume each service.
-const ConsumersTag = "ft_cons"
 
 // Consul is the version of Consul whose API this agent implements. The API reports it wherever
 // Consul reports its version. It has no suffix, because clients parse it to decide which features

@@ -175,7 +175,7 @@ type ServerStats struct {
 	// Now is the server's wall clock in Unix milliseconds.
 	Now int64 `json:",omitempty"`
 	// CutOff is true if the server's calls to the leader have been failing for some seconds, or if
-	// its gossip lists the leader as failed. Releases up to 0.16 never set it.
+	// its gossip lists the leader as failed.
 	CutOff bool `json:",omitempty"`
 }
 

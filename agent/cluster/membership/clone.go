@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
-	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/incident"
@@ -86,7 +85,7 @@ func (c *CloneCheck) ask(ctx context.Context) {
 	if err == nil {
 		err = json.Unmarshal(reply, &at)
 	}
-	if err != nil && !method.Unsupported(err) { // a server of release 0.16 finds no original
+	if err != nil {
 		c.Logger.Debug("cannot ask a server whether this agent is a clone", "error", err)
 		c.original.CompareAndSwap(nil, new(netip.AddrPort)) // do not delay each write
 		return

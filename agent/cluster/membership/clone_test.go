@@ -12,7 +12,6 @@ import (
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/transport/rpc"
-	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // clonePool is the gossip pool of both a client agent and its server.
@@ -76,17 +75,4 @@ func TestCloneCheck(t *testing.T) {
 			t.Error("an agent that responds at two addresses takes itself for a clone")
 		}
 	})
-}
-
-// A server of release 0.16 cannot tell a suspended clone that its original has disappeared.
-func TestCloneResumesWithServersOfThePreviousRelease(t *testing.T) {
-	for _, code := range []mvcc.Code{mvcc.Invalid, mvcc.Denied} {
-		c := &CloneCheck{Pool: new(clonePool), Logger: slog.New(slog.DiscardHandler), Call: func(context.Context, []byte) ([]byte, error) {
-			return nil, &mvcc.Error{Code: code, Text: "unknown RPC"}
-		}}
-		c.original.Store(new(netip.MustParseAddrPort("10.0.0.1:8301")))
-		if c.ask(t.Context()); c.isSuspended() {
-			t.Errorf("after the code %v, the agent stays suspended", code)
-		}
-	}
 }

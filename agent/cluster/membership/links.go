@@ -13,16 +13,14 @@ import (
 
 const (
 	// linksRequest begins the body of a status request that also asks for [ServerStats.Links]. The
-	// number of live members that the caller sees follows in four bytes. Releases up to 0.16 ignore
-	// this body.
+	// number of live members that the caller sees follows in four bytes.
 	linksRequest = "links"
 	// linkTimeout is how long a server waits for a response when it tests a link.
 	linkTimeout = time.Second
 )
 
 // Links asks another server to test its links to the voters. The result says for each voter's ID
-// whether that server's link to the voter works. A link whose test was inconclusive has no entry,
-// and a server of release 0.16 returns no entries.
+// whether that server's link to the voter works. A link whose test was inconclusive has no entry.
 func (i *Inspector) Links(ctx context.Context, id string) (map[string]bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*linkTimeout)
 	defer cancel()

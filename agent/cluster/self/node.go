@@ -55,7 +55,7 @@ func Member(c *config.Config, id string, port int) gossip.Member {
 	tags := map[string]string{
 		"role": gossip.RoleClient, "dc": c.Datacenter, "id": id,
 		"build": version.Consul + ":" + buildRevision(), version.Tag: version.Muster, "segment": "",
-		"vsn": strconv.Itoa(gossip.ProtocolCur), "vsn_min": "2", "vsn_max": "3", version.ConsumersTag: "1",
+		"vsn": strconv.Itoa(gossip.ProtocolCur), "vsn_min": "2", "vsn_max": "3",
 	}
 	if c.AdvertiseReconnectTimeout > 0 {
 		tags["rc_tm"] = c.AdvertiseReconnectTimeout.String()

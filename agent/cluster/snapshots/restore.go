@@ -71,9 +71,6 @@ func (a *Manager) ServeRestore(ctx context.Context, r *rpc.QueryRequest, body []
 
 // ServeDryRun reports what a restore of an uploaded snapshot would do.
 func (a *Manager) ServeDryRun(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
-	if len(body) == 0 { // agents of release 0.16 first ask whether the server supports dry runs
-		return send(rpc.Reply{})
-	}
 	return a.answerUploaded(ctx, r.Token, body, true, send)
 }
 
@@ -289,12 +286,8 @@ func requestRestore(ctx context.Context, call caller, name string, o request) er
 	if o.DiscardRegistrations {
 		name += registrationsSuffix
 	}
-	// A leader of release 0.16 treats the last suffix as part of the upload ID, and reports an unknown
-	// upload. That leader always revives tokens, so repeat the request without the suffix.
 	if o.ReviveTokens {
-		if err := call(ctx, o.method(), []byte(name+tokensSuffix)); mvcc.CodeOf(err) != mvcc.Unknown {
-			return err
-		}
+		name += tokensSuffix
 	}
 	return call(ctx, o.method(), []byte(name))
 }

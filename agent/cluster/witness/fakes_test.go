@@ -14,7 +14,6 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/transport/rpc"
-	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // testServer is a server with a real [Responder]. Each entry of its log has the term 1, and the
@@ -28,17 +27,9 @@ type testServer struct {
 	leader     atomic.Pointer[testServer]
 	last, term atomic.Uint64
 	down       atomic.Bool
-	old        atomic.Pointer[mvcc.Error] // the response to unknown RPCs, if it runs release 0.16
 	calls      atomic.Int32
 	progressed atomic.Pointer[chan struct{}]
 }
-
-// These are the responses of release 0.16 to an unknown RPC. A client agent gets the second one if
-// verify_server_hostname is enabled.
-var (
-	errUnknownRPC  = &mvcc.Error{Code: mvcc.Invalid, Text: "RPC 0xff needs a newer Muster"}
-	errServersOnly = &mvcc.Error{Code: mvcc.Denied, Text: "this RPC requires a server certificate (verify_server_hostname)"}
-)
 
 func newServer(n byte, cluster string, history int64) *testServer {
 	s := &testServer{self: member(n, gossip.RoleServer, cluster), history: history, started: time.Now().Add(-time.Hour)}
@@ -63,11 +54,8 @@ func (s *testServer) write() {
 }
 
 func (s *testServer) call(ctx context.Context, query []byte) (body []byte, err error) {
-	switch s.calls.Add(1); {
-	case s.down.Load():
+	if s.calls.Add(1); s.down.Load() {
 		return nil, errors.New("connection refused")
-	case s.old.Load() != nil:
-		return nil, s.old.Load()
 	}
 	err = s.Serve(ctx, nil, query[1:], func(r rpc.Reply) error {
 		body = r.Body

@@ -140,19 +140,15 @@ func (s *Responder) Stream(ctx context.Context, body []byte, closing <-chan stru
 		if term == comparedTerm {
 			request = Request{} // only a new leader can remove entries from the log
 		}
-		statement, err := s.state(ctx, request, arrived)
-		switch {
-		case err == nil:
+		// Without a leader there is no statement, and the server tries again after the next change.
+		if statement, err := s.state(ctx, request, arrived); err == nil {
 			r.Cluster, r.Position, comparedTerm = statement.Cluster, statement.Position, term
-			err = send(encode(statement))
-		case method.Unsupported(err):
-			comparedTerm = term
-			err = send(nil)
-		default:
-			err = nil // the server has no leader; it tries again after the next change
+			if err := send(encode(statement)); err != nil {
+				return err
+			}
 		}
-		if err != nil || isLast {
-			return err
+		if isLast {
+			return nil
 		}
 		members := s.Members.Live()
 		gap := scaled(updateGap, members)
@@ -218,10 +214,10 @@ func (s *Responder) askLeader(ctx context.Context, leader string, r Request) (ou
 	if err == nil {
 		err = json.Unmarshal(reply, &out)
 	}
-	if err != nil && !method.Unsupported(err) {
+	if err != nil {
 		return out, errNoLeader
 	}
-	return out, err
+	return out, nil
 }
 
 func (s *Responder) latestPosition() consensus.Position {

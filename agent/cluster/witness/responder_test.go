@@ -44,11 +44,6 @@ func TestFollowerAsksItsLeaderOnlyIfNeeded(t *testing.T) {
 	}
 
 	ahead := Request{Cluster: ownCluster, Position: leader.PositionAt(11)}
-	leader.old.Store(errUnknownRPC)
-	if _, err := follower.ask(t, ahead); !method.Unsupported(err) {
-		t.Errorf("with a leader of the previous release, the error is %v", err)
-	}
-	leader.old.Store(nil)
 	leader.leader.Store(follower) // each believes in the other
 	if _, err := follower.ask(t, ahead); mvcc.CodeOf(err) != mvcc.NoLeader {
 		t.Errorf("with a deposed leader, the error is %v", err)

@@ -55,7 +55,7 @@ type Statement struct {
 }
 
 // acknowledgment is a server's first reply to a keepalive call that asks for statements. The server
-// sends it at once, even without a leader. A server of release 0.16 sends an empty reply instead.
+// sends it at once, even without a leader.
 const acknowledgment = "{}"
 
 // Server holds the node ID, the gossip address and the RPC address of a server.

@@ -133,7 +133,7 @@ func (w *Witness) compare(ctx context.Context, r Request, call callFunc) error {
 	defer cancel()
 	sent := time.Now()
 	reply, err := call(limited, method.Witness.Request(encode(r)))
-	if err != nil && !method.Unsupported(err) {
+	if err != nil {
 		return err
 	}
 	return w.receive(ctx, reply, sent)
@@ -145,10 +145,6 @@ var errNoLeader = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 // receive handles a server's reply to a request that the agent sent at the given time. It returns
 // nil if the agent may use that server.
 func (w *Witness) receive(ctx context.Context, reply []byte, sent time.Time) error {
-	if len(reply) == 0 {
-		w.forget() // servers of release 0.16 make no statements, so the memory would become outdated
-		return nil
-	}
 	s := &received{latest: w.Now().Round(0)}
 	if err := json.Unmarshal(reply, &s.Statement); err != nil {
 		return fmt.Errorf("cannot decode a server's statement about its cluster: %w", err)

@@ -186,26 +186,14 @@ func TestGuard(t *testing.T) {
 	})
 }
 
-func TestServersOfThePreviousRelease(t *testing.T) {
+func TestAcknowledgmentKeepsTheMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		own, old := newServer(1, ownCluster, 1), newServer(2, otherCluster, 2)
-		a := newAgent(t, "", own, old)
-		for _, response := range []*mvcc.Error{errUnknownRPC, errServersOnly} {
-			a.learn(t, own)
-			old.old.Store(response)
-			a.list(old)
-			if err := a.connect(old)(write); err != nil || !a.MayAdopt(otherCluster) {
-				t.Errorf("after the response %q, a write returns %v", response, err)
-			}
-		}
-
+		own := newServer(1, ownCluster, 1)
+		a := newAgent(t, "", own)
 		a.learn(t, own)
 		_, receive := a.Watch(t.Context())
 		if err := receive([]byte(acknowledgment)); err != nil || a.MayAdopt(otherCluster) {
 			t.Errorf("an acknowledgment has erased the memory, or returns %v", err)
-		}
-		if err := receive(nil); err != nil || !a.MayAdopt(otherCluster) {
-			t.Errorf("an empty keepalive reply has kept the memory, or returns %v", err)
 		}
 	})
 }

@@ -27,8 +27,7 @@ type probe struct {
 	CheckID []byte // bytes, because an ID need not be valid UTF-8
 	Defined uint64
 	// LostPort, if it is set, asks whether the check has lost that port, instead of running the
-	// check. Forget makes the member forget such a loss; see [Member.askRunners]. Releases up to
-	// 0.16 ignore both fields, and never respond with portLost.
+	// check. Forget makes the member forget such a loss; see [Member.askRunners].
 	LostPort netip.AddrPort `json:",omitzero"`
 	Forget   bool           `json:",omitempty"`
 

@@ -164,14 +164,6 @@ func Expires(request []byte) bool {
 	return len(request) > 0 && slices.Contains([]byte{OperatorChange.Number, Restore.Number, FireEvent.Number}, request[0])
 }
 
-// Unsupported reports whether a call has failed because the server's release lacks the method. Such
-// a server responds with [mvcc.Invalid], unless [Authorize] has already denied the undeclared method
-// to a client agent. The result is meaningful only for a method that needs no ACL permission.
-func Unsupported(err error) bool {
-	code := mvcc.CodeOf(err)
-	return code == mvcc.Invalid || code == mvcc.Denied
-}
-
 // Authorize returns an error unless the sender of r may call the requested method. An undeclared
 // method may be called only by servers of this cluster.
 func Authorize(r *rpc.QueryRequest) error {

@@ -65,16 +65,7 @@ func (d Dialer) Dial(ctx context.Context, protocol byte, id string, timeout time
 // dialTimed is like [Dialer.Dial], but also estimates the round-trip time to the server.
 // Opening the connection and the handshake each take at least one round trip. The estimate is the
 // shorter of the two times, because a lost packet or a busy server can prolong either.
-func (d Dialer) dialTimed(ctx context.Context, protocol byte, id string, timeout time.Duration) (net.Conn, time.Duration, error) {
-	conn, roundTrip, err := d.dialOnce(ctx, protocol, id, timeout)
-	if errors.Is(err, &Refusal{Status: StatusNoTLS}) && !d.Encrypts(id) {
-		d.Offer = nil // a server of release 0.16 accepts TLS only if it has a certificate
-		return d.dialOnce(ctx, protocol, id, timeout)
-	}
-	return conn, roundTrip, err
-}
-
-func (d Dialer) dialOnce(ctx context.Context, protocol byte, id string, timeout time.Duration) (_ net.Conn, roundTrip time.Duration, _ error) {
+func (d Dialer) dialTimed(ctx context.Context, protocol byte, id string, timeout time.Duration) (_ net.Conn, roundTrip time.Duration, _ error) {
 	if id == "" || len(id) > MaxIDBytes {
 		return nil, 0, fmt.Errorf("cannot dial node %q: its ID has %d bytes; it must have 1 to %d", id, len(id), MaxIDBytes)
 	}

@@ -241,36 +241,6 @@ func TestServerPrivilegesNeedAVerifiedCertificate(t *testing.T) {
 	}
 }
 
-// A server of release 0.16 without a certificate refuses TLS. Only a dialer that has merely offered
-// its certificate may then fall back to plain text.
-func TestOnlyAnOfferFallsBackToPlainText(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	go func() {
-		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
-			first, response := make([]byte, 4096), []byte{byte(StatusAccepted)}
-			if _, _ = conn.Read(first); first[0] == tlsRecord {
-				response = appendIdentity([]byte{byte(StatusNoTLS)}, blue, "a")
-			}
-			_, _ = conn.Write(response)
-			defer conn.Close()
-		}
-	}()
-	for _, key := range [][]byte{nil, newKey} {
-		d := Dialer{Offer: anonymousTLS, Key: keyed(key), Resolve: func(string) (string, error) { return l.Addr().String(), nil }}
-		conn, err := d.Dial(t.Context(), ProtocolRaft, "a", 0)
-		if (err == nil) != (key == nil) {
-			t.Errorf("with the key %q: %v", key, err)
-		}
-		if err == nil {
-			conn.Close()
-		}
-	}
-}
-
 func TestPeerThatBecomesAServerMustReconnect(t *testing.T) {
 	if err := new(Security).recheck(caller{protocol: ProtocolCalls, admission: admittedFully}); err == nil {
 		t.Error("the connection keeps a client agent's privileges")

@@ -13,10 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/metadata"
-
 	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
@@ -413,33 +409,4 @@ func TestIdleTimer(t *testing.T) {
 			t.Errorf("the caller's cancellation became %v", err)
 		}
 	})
-}
-
-// An agent of the previous release would take the digest for the length of the body.
-func TestDigestIsSentOnlyToCallersThatAcceptIt(t *testing.T) {
-	for agent, want := range map[string]Digest{"muster-large-replies muster-generations muster-lineages": {}, userAgent: {7}} {
-		stream := &recordingStream{ctx: metadata.NewIncomingContext(t.Context(), metadata.Pairs("user-agent", agent))}
-		if err := sendReply(stream, Reply{Body: pattern(largeSize), Digest: Digest{7}}); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := decodeReply(stream.first, 0); err != nil || got.digest != want || got.total != largeSize {
-			t.Errorf("%s: got the digest %x and the length %d: %v", agent, got.digest, got.total, err)
-		}
-	}
-}
-
-// recordingStream keeps the first message that is sent on it.
-type recordingStream struct {
-	grpc.ServerStream
-	ctx   context.Context
-	first []byte
-}
-
-func (s *recordingStream) Context() context.Context { return s.ctx }
-
-func (s *recordingStream) SendMsg(m any) error {
-	if s.first == nil {
-		s.first = m.(mem.BufferSlice).Materialize()
-	}
-	return nil
 }

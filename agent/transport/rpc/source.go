@@ -3,16 +3,13 @@ package rpc
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"hash"
 	"io"
-	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/muster-sd/muster/internal/mvcc"
 )
@@ -90,7 +87,7 @@ func sendReply(stream grpc.ServerStream, r Reply) error {
 			"the response has %d bytes, the limit is %d for the agent that forwarded the request; request less data or query the leader directly", size, maxReplyBytes)}
 	}
 	a := answer{meta: r.Meta, more: r.More, same: r.Same}
-	if size > LargeBytes && acceptsDigests(stream.Context()) {
+	if size > LargeBytes {
 		a.digest = r.Digest
 	}
 	head, first := a.append(newHead(headRoom, size), size, partBytes)
@@ -166,10 +163,4 @@ func (w *partWriter) Write(b []byte) (int, error) {
 	}
 	w.written += len(b)
 	return len(b), nil
-}
-
-// acceptsDigests reports whether the caller has announced [digests] in its user agent.
-func acceptsDigests(ctx context.Context) bool {
-	agent := metadata.ValueFromIncomingContext(ctx, "user-agent")
-	return len(agent) > 0 && strings.Contains(agent[0], digests)
 }

@@ -55,13 +55,9 @@ const (
 	errorDenial   byte = 5 // a Denial, with its metadata before the text
 )
 
-// userAgent lists the extensions of the reply format that a client accepts. Servers of release 0.16
-// use an extension only if the client announces it.
-const userAgent = "muster-large-replies muster-generations muster-lineages " + digests
-
-// digests is the word with which a client announces that it accepts the flag modeDigest. Agents of
-// release 0.16 do not.
-const digests = "muster-digests"
+// userAgent announces an extension of the reply format. A server of release 0.17 uses the flag
+// modeDigest only for a client that has announced it.
+const userAgent = "muster-digests"
 
 // inlineBytes is the largest body that is copied into the same buffer as its header. A longer body
 // is passed to gRPC without a copy.

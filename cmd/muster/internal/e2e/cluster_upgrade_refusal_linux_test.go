@@ -24,7 +24,7 @@ func TestOldReleaseIsRefused(t *testing.T) {
 	if *upgradeTime == 0 {
 		t.Skip("it builds another version: give -upgrade")
 	}
-	old := buildRelease(t, "0.15.0")
+	old := buildRelease(t, "0.16.0")
 	for name, oldServer := range map[string]bool{"old client agent": false, "old server": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -62,7 +62,7 @@ func awaitUpgradeAdvice(t *testing.T, what string, read func() string, more ...s
 	t.Helper()
 	eventually(t, settleLimit, what+" explains the refusal", func(context.Context) error {
 		text := strings.Join(strings.Fields(read()), " ")
-		for _, want := range append(more, "runs Muster 0.15.0", "upgrade all agents to "+version.Previous+" first", "stop all agents, upgrade them to this release, and start them") {
+		for _, want := range append(more, "runs Muster 0.16.0", "upgrade all agents to "+version.Previous+" first", "stop all agents, upgrade them to this release, and start them") {
 			if !strings.Contains(text, want) {
 				return fmt.Errorf("%q is missing from %s", want, text)
 			}
