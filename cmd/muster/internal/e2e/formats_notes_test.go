@@ -60,7 +60,7 @@ func recordChecks(t *testing.T, binary, folder string) map[string]recordedAnswer
 	p := launchBinary(t, binary, recordedSettings(t, recordedClient, false), configuredChecks("1s"))
 	expectStatus(t, p, "passes", api.HealthCritical)
 	register := func(id, check string) recordedChange {
-		return recordedChange{"/v1/agent/service/register", fmt.Sprintf(`{"Name":"sharing","ID":%q,"Check":%s}`, id, check)}
+		return recordedChange{"/v1/agent/service/register", fmt.Sprintf(`{"Name":"sharing","ID":%q,"Port":80,"Check":%s}`, id, check)}
 	}
 	const ttl = `{"CheckID":"ttl","TTL":"876000h"}`
 	const probe = `{"CheckID":"http","Name":"expecting","HTTP":"http://` + recordedCheckAddress + `/status","Interval":"1s","Timeout":"30s","ExpectStatus":[401]}`

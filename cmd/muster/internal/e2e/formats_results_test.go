@@ -11,19 +11,19 @@ import (
 )
 
 // configuredRoles returns a flag that configures two instances whose tags can be overridden, and one with a script check.
-func configuredRoles(tag, script string) string {
+func configuredRoles(tag, script, interval string) string {
 	return fmt.Sprintf(`-hcl=
 enable_local_script_checks = true
 services = [
   { name = "db", id = "overridden", port = 1, tags = ["replica"], enable_tag_override = true },
   { name = "db", id = "edited", port = 2, tags = [%q], enable_tag_override = true },
-  { name = "job", check { args = ["sh", "-c", %q], interval = "1h", timeout = "1h", status = "passing" } },
-]`, tag, script)
+  { name = "job", check { args = ["sh", "-c", %q], interval = %q, timeout = "1h", status = "passing" } },
+]`, tag, script, interval)
 }
 
 func recordResults(t *testing.T, binary, folder string) {
 	t.Helper()
-	p := launchBinary(t, binary, recordedSettings(t, recordedServer, true), configuredRoles("replica", "echo recorded; exit 2"))
+	p := launchBinary(t, binary, recordedSettings(t, recordedServer, true), configuredRoles("replica", "echo recorded; exit 2", "1s"))
 	expectPorts(t, p, "replica.db.service.consul.", 1, 2)
 	expectStatus(t, p, "service:job", api.HealthCritical)
 	sendChanges(t, p, []recordedChange{{"/v1/catalog/register", `{"Node": "` + recordedServer + `", "SkipNodeUpdate": true,
@@ -37,7 +37,7 @@ func recordResults(t *testing.T, binary, folder string) {
 // Without those, it would keep the tags in the catalog.
 func openResults(t *testing.T, folder string) {
 	settings := unpackedSettings(t, filepath.Join(folder, "results.tar.gz"), recordedServer, true)
-	p := startServer(t, settings, configuredRoles("standby", "exec sleep 300"))
+	p := startServer(t, settings, configuredRoles("standby", "exec sleep 300", "1h"))
 	expectPorts(t, p, "standby.db.service.consul.", 2)
 	expectPorts(t, p, "primary.db.service.consul.", 1)
 	if c := expectStatus(t, p, "service:job", api.HealthCritical); c.Output != "recorded\n" {
