@@ -2,6 +2,7 @@ package local
 
 import (
 	"context"
+	"net"
 	"net/netip"
 
 	"github.com/muster-sd/muster/catalog"
@@ -10,15 +11,15 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// RemoveAbandoned removes the stopped instances whose address and port the instance next has just
-// registered; see [registration.Abandoned]. It removes only instances that clients have registered,
-// and only if authorize returns nil for their service name. Failures are logged.
+// RemoveAbandoned removes the stopped instance whose address and port the instance next has just
+// registered; see [registration.Abandoned]. It removes only an instance that a client has registered,
+// and only if authorize returns nil for its service name. Failures are logged.
 func (r *Registry) RemoveAbandoned(ctx context.Context, o mvcc.WriteOptions, next *catalog.Service, authorize func(service string) error) {
 	at := registration.Endpoint(next)
 	if !at.IsValid() {
 		return
 	}
-	for _, old := range registration.Abandoned(next, r.occupants(next, at)) {
+	if old := registration.Abandoned(next, r.occupants(next, at), net.InterfaceAddrs); old != nil {
 		err := authorize(old.Name)
 		if err == nil {
 			err = r.commit(ctx, o.Origin, func(p *plan) error {

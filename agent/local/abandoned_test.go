@@ -28,7 +28,7 @@ func TestRemoveAbandoned(t *testing.T) {
 		"stop register":                        "new old",
 		"file stop":                            "new old",
 		"register second-name stop":            "new old second",
-		"expires register second-name stop":    "new",
+		"no-expiry register stop":              "new old",
 		"other-check register stop":            "new old",
 		"register stop listen minute-later":    "new old",
 		"register stop listen reload register": "new old",
@@ -36,7 +36,7 @@ func TestRemoveAbandoned(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h, authorize := newHost(t), func(string) error { return nil }
 			r := h.start(t, "1")
-			old, next := web("old", check.Definition{TCP: "192.0.2.1:80", Interval: time.Second}), web("new")
+			old, next := web("old", check.Definition{TCP: "192.0.2.1:80", Interval: time.Second, DeregisterCriticalServiceAfter: time.Hour}), web("new")
 			old.Service.Address, next.Service.Address, next.Service.Name = "192.0.2.1", "192.0.2.1", "api"
 			for step := range strings.FieldsSeq(steps) {
 				switch step {
@@ -62,8 +62,8 @@ func TestRemoveAbandoned(t *testing.T) {
 					h.hanging.Store(true)
 				case "minute-later":
 					time.Sleep(time.Minute)
-				case "expires":
-					old.Checks[0].DeregisterCriticalServiceAfter = time.Hour
+				case "no-expiry":
+					old.Checks[0].DeregisterCriticalServiceAfter = 0
 				case "other-check":
 					old.Checks[0].TCP = "192.0.2.9:5432"
 				case "other-port":

@@ -2,6 +2,7 @@ package sharednode
 
 import (
 	"context"
+	"net"
 	"slices"
 
 	"github.com/muster-sd/muster/agent/state"
@@ -13,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// RemoveAbandoned removes the stopped instances whose address and port the instance next has just
+// RemoveAbandoned removes the stopped instance whose address and port the instance next has just
 // registered; see [local.Registry.RemoveAbandoned].
 func (m *Member) RemoveAbandoned(ctx context.Context, o mvcc.WriteOptions, next *catalog.Service, authorize func(service string) error) {
 	v, node, at := m.view(), m.cfg.Node(), registration.Endpoint(next)
@@ -33,17 +34,16 @@ func (m *Member) RemoveAbandoned(ctx context.Context, o mvcc.WriteOptions, next 
 		expires := slices.ContainsFunc(checksOf(v, s), func(c *shared.Check) bool { return c.Definition.DeregisterCriticalServiceAfter > 0 })
 		occupants = append(occupants, registration.Occupant{Service: s, LostPort: lost[s.ID], Expires: expires})
 	}
-	for _, old := range registration.Abandoned(next, occupants) {
-		// The instance may have registered again at another address in the meantime.
-		if m.CatchUp(ctx) != nil || m.SharedInstance(old.ID) != old {
-			continue
-		}
-		err := authorize(old.Name)
-		if err == nil {
-			err = m.RemoveService(ctx, o, old.ID)
-		}
-		registration.LogAbandoned(m.cfg.Logger, old, next, err)
+	old := registration.Abandoned(next, occupants, net.InterfaceAddrs)
+	// The instance may have registered again at another address in the meantime.
+	if old == nil || m.CatchUp(ctx) != nil || m.SharedInstance(old.ID) != old {
+		return
 	}
+	err := authorize(old.Name)
+	if err == nil {
+		err = m.RemoveService(ctx, o, old.ID)
+	}
+	registration.LogAbandoned(m.cfg.Logger, old, next, err)
 }
 
 // checksOf returns the checks of an instance on a shared node, except for its maintenance check.
