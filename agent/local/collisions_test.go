@@ -2,6 +2,7 @@ package local
 
 import (
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"os"
 	"slices"
@@ -13,7 +14,6 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Each key lists the steps of a scenario in which all checks have the ID "h":
@@ -25,7 +25,7 @@ import (
 //   - "fail" reports a failure.
 //   - A step that ends with "!" is rejected.
 //
-// All instances have the same port, except for those whose ID is x or X.
+// Each instance has its own port. All belong to one service, except for those whose ID is x or X.
 func TestInstancesWithOneCheckID(t *testing.T) {
 	for steps, want := range map[string]string{
 		"a:tcp b:tcp":          "a:tcp=h~a b:tcp=h",
@@ -77,8 +77,9 @@ func TestInstancesWithOneCheckID(t *testing.T) {
 				step, isRejected := strings.CutSuffix(step, "!")
 				id, kind, _ := strings.Cut(step, ":")
 				reg := web(id, ttl("h"))
+				reg.Service.Port += int(crc32.ChecksumIEEE([]byte(id)) % 1000)
 				if strings.EqualFold(id, "x") {
-					reg.Service.Port++
+					reg.Service.Name = "other"
 				}
 				if kind == "tcp" {
 					reg.Checks[0] = check.Definition{ID: "h", TCP: "127.0.0.1:1", Interval: time.Hour}
@@ -138,15 +139,6 @@ func TestStartFailsADisplacedTTLCheck(t *testing.T) {
 	expect(t, "after the other instance's removal", owners(r), "a:ttl=h")
 	if _, err := os.Stat(r.store.path(checksFolder, "h")); err == nil {
 		t.Error("the removed instance's check is still on disk")
-	}
-}
-
-func TestInstancesWithoutPortsDoNotReplaceEachOther(t *testing.T) {
-	r, a, b := open(t, Config{}), web("a", ttl("h")), web("b", ttl("h"))
-	a.Service.Port, b.Service.Port = 0, 0
-	add(t, r, a)
-	if err := r.AddService(t.Context(), authorizer, b, false); mvcc.CodeOf(err) != mvcc.Invalid {
-		t.Errorf("got %v, want a rejection", err)
 	}
 }
 
