@@ -217,18 +217,34 @@ func TestPortThatClosesAfterEachClient(t *testing.T) {
 	}
 	learning := []step{{0.1, "down close"}, {1, "up open"}, {1.1, "down close"}, {2, "up open"}}
 	for name, c := range map[string]struct {
-		steps []step
-		want  string
+		// isConfirmed means that the port has also closed after a regular run, before the steps.
+		isConfirmed bool
+		steps       []step
+		want        string
 	}{
-		"the instance stays":                {nil, ""},
-		"a later closing is a crash":        {[]step{{5, "down close"}}, ", 5 critical"},
-		"the closing after the next run":    {[]step{{5, "close"}, {5.1, "down close"}, {6, "up open"}, {7, "down"}}, ""},
-		"a pause that never ends":           {[]step{{5, "close"}, {5.1, "down close"}}, ", 15.1 critical"},
-		"a run that has left the port open": {[]step{{5, "close"}, {6, "close"}, {6.1, "down close"}}, ", 6.1 critical"},
+		"the instance stays":                {false, nil, ""},
+		"a later closing is a crash":        {true, []step{{5, "down close"}}, ", 5 critical"},
+		"the closing after the next run":    {true, []step{{5, "close"}, {5.1, "down close"}, {6, "up open"}, {7, "down"}}, ""},
+		"a pause that never ends":           {true, []step{{5, "close"}, {5.1, "down close"}}, ", 15.1 critical"},
+		"a run that has left the port open": {true, []step{{5, "close"}, {6, "close"}, {6.1, "down close"}}, ", 6.1 critical"},
+		"another client":                    {true, []step{{7, "down close"}, {8, "up open"}, {8.1, "down close"}, {9, "up open"}}, ", 7 critical, 8 passing"},
+		"a crash loop": {false, []step{{3, "down close"}, {4, "up open"}, {4.1, "down close"}, {5, "up open"}, {5.1, "down close"}},
+			", 3 critical, 4 passing, 4.1 critical, 5 passing, 5.1 critical"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := startPortStory(t, Definition{}, 1)
-			for _, step := range slices.Concat(learning, c.steps, []step{{25, ""}}) {
+			for _, step := range learning {
+				s.at(step.second, step.events)
+			}
+			if c.isConfirmed {
+				for runs := len(s.results().runs); len(s.results().runs) == runs; synctest.Wait() {
+					time.Sleep(ownCloseWindow / 2)
+				}
+				s.began = time.Now()
+				s.at(0, "down close")
+				s.at(1, "up open")
+			}
+			for _, step := range append(c.steps, step{25, ""}) {
 				s.at(step.second, step.events)
 			}
 			if got, want := strings.Join(s.results().statuses, ", "), "0 passing, 0.1 critical, 1 passing"+c.want; got != want {
