@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,7 +20,10 @@ const (
 var ErrDockerNotFound = errors.New("Docker API: not found")
 
 // DockerReader is a client of the Docker API that sends only GET requests. It is safe for concurrent use.
-type DockerReader struct{ engine dockerEngine }
+type DockerReader struct {
+	engine dockerEngine
+	podman atomic.Bool
+}
 
 // OpenDocker connects to the Docker engine and negotiates an API version. It finds the engine
 // through the same environment variables as Docker checks, and calls env to read them.
@@ -34,7 +38,7 @@ func OpenDocker(ctx context.Context, env func(string) string) (*DockerReader, er
 	if err := engine.negotiate(ctx); err != nil {
 		return nil, err
 	}
-	return &DockerReader{engine}, nil
+	return &DockerReader{engine: engine}, nil
 }
 
 // Get requests an API path, and returns the body of a successful response. The caller must limit
@@ -44,8 +48,13 @@ func (r *DockerReader) Get(ctx context.Context, path string) (io.ReadCloser, err
 	if err != nil {
 		return nil, err
 	}
+	r.podman.Store(response.Header.Get("Libpod-Api-Version") != "")
 	return response.Body, nil
 }
+
+// IsPodman reports whether the latest response came from Podman, which marks all its responses with a
+// header.
+func (r *DockerReader) IsPodman() bool { return r.podman.Load() }
 
 // Close closes the idle connections.
 func (r *DockerReader) Close() { r.engine.client.CloseIdleConnections() }

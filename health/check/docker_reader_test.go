@@ -39,3 +39,29 @@ func TestOnlyTheEngineReportsAMissingContainer(t *testing.T) {
 		}
 	}
 }
+
+// Podman can take seconds to respond to /version, so the reader must not need that endpoint.
+func TestPodmanIsRecognizedByItsHeader(t *testing.T) {
+	for _, podman := range []bool{false, true} {
+		engine := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if podman {
+				w.Header().Set("Libpod-API-Version", "5.4.2")
+			}
+		}))
+		defer engine.Close()
+		env := map[string]string{"DOCKER_HOST": "tcp://" + engine.Listener.Addr().String()}
+		r, err := OpenDocker(t.Context(), func(name string) string { return env[name] })
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		body, err := r.Get(t.Context(), "/events")
+		if err != nil {
+			t.Fatal(err)
+		}
+		body.Close()
+		if r.IsPodman() != podman {
+			t.Errorf("IsPodman returns %t, want %t", r.IsPodman(), podman)
+		}
+	}
+}

@@ -13,9 +13,8 @@ const (
 	// requestTimeout is the timeout for one request. It is long, because Docker blocks an
 	// inspection while the container is starting.
 	requestTimeout = 30 * time.Second
-	// optionalTimeout is the timeout for the requests that the agent can do without: those for the
-	// engine's version and for past events.
-	optionalTimeout = time.Second
+	// replayTimeout is the timeout for the request for past events, which the agent can do without.
+	replayTimeout = time.Second
 	// listInterval is the time between two listings of all containers. A listing reveals most
 	// changes whose events were lost.
 	listInterval = 30 * time.Second

@@ -184,7 +184,7 @@ func TestStart(t *testing.T) {
 		took               time.Duration
 		instances, problem string
 	}{
-		"slow":                 {"", time.Second / 2, nil, 5 * time.Second / 2, "a passing", ""},
+		"slow":                 {"", time.Second / 2, nil, 2 * time.Second, "a passing", ""},
 		"absent":               {"", 0, errors.New("no socket"), 0, "", "true no socket"},
 		"hung":                 {"", time.Hour, nil, startWait, "", "true Docker API: no response"},
 		"hung listing":         {"all=1", time.Hour, nil, startWait, "", "true Docker API: no response"},

@@ -243,10 +243,6 @@ func (e *Engine) Get(ctx context.Context, path string) (io.ReadCloser, error) {
 			}
 		}
 		return io.NopCloser(&lines), nil
-	case path == "/version" && e.Podman:
-		response = object{"Components": []object{{"Name": "Podman Engine"}}}
-	case path == "/version":
-		response = object{"Components": []object{{"Name": "Engine"}}}
 	case path == "/events":
 		lines := make(chan []byte, streamBuffer)
 		e.streams = append(e.streams, lines)
@@ -265,6 +261,9 @@ func (e *Engine) Get(ctx context.Context, path string) (io.ReadCloser, error) {
 	}
 	return io.NopCloser(bytes.NewReader(encode(response))), nil
 }
+
+// IsPodman returns the field Podman.
+func (e *Engine) IsPodman() bool { return e.Podman }
 
 // ServeHTTP serves the Docker API over HTTP. Like a read-only proxy, it rejects all methods but
 // GET.
