@@ -154,6 +154,9 @@ type stateRecord struct {
 	// Releases up to 0.11 do not update that file, so after a downgrade an old heartbeat does not
 	// mean that the agent was down.
 	Heartbeat bool `json:",omitempty"`
+	// Unlisted is set for a TTL check's healthy status that has not reached the catalog yet. A
+	// failure in the catalog is then older than this record.
+	Unlisted bool `json:",omitempty"`
 	// ServiceID and Identity let the agent match the record to its check after the check's ID has
 	// changed. Releases up to 0.12 neither write nor read them.
 	ServiceID string                `json:",omitempty"`

@@ -4,9 +4,12 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
+	"slices"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
 )
 
 // saveState schedules the write of a check's state to its file, and does not wait for the disk. It
@@ -24,6 +27,35 @@ func (s *store) saveState(id string, now func() *stateRecord) {
 		}
 		return func() { s.writeState(id, path, record) }
 	})
+}
+
+// saveListed saves the records of [table.unlistedReports] again, once the catalog has their status.
+func (s *store) saveListed(t *table) {
+	t.mu.Lock()
+	ids := slices.Collect(maps.Keys(t.unlistedReports))
+	t.mu.Unlock()
+	for _, id := range ids {
+		s.saveState(id, func() *stateRecord { return t.takeListed(id) })
+	}
+}
+
+// takeListed returns a check's record in t.unlistedReports without the field Unlisted, if the catalog
+// has the record's status by now. It returns nil otherwise, or if the record is outdated.
+func (t *table) takeListed(id string) *stateRecord {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c, record := t.checks[id], t.unlistedReports[id]
+	if c == nil || record == nil || c.def.Kind() != check.TTL || c.row.Status != record.Status {
+		delete(t.unlistedReports, id)
+		return nil
+	}
+	if !c.statusListed {
+		return nil
+	}
+	delete(t.unlistedReports, id)
+	listed := *record
+	listed.Unlisted = false
+	return c.label(listed)
 }
 
 // awaitState waits briefly until the state that was last scheduled for a check is in its file.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 func TestRestartKeepsTheDeadlineOfATTL(t *testing.T) {
@@ -64,6 +65,37 @@ func TestTTLFailureThatTheDiskMissedSurvivesARestart(t *testing.T) {
 		expect(t, "after a restart with a leave", h.listed(t), "c=critical")
 		update(t, r, "c", health.Passing, "")
 		expect(t, "after the next report", h.listed(t), "c=passing")
+	})
+}
+
+// The servers have a failure, and are down when the next report arrives. That report must survive any
+// number of restarts. Once the servers have it, a failure that the disk misses takes precedence again.
+func TestReportDuringAnOutageSurvivesARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost(t)
+		r := h.start(t, "1")
+		add(t, r, web("worker", check.Definition{ID: "c", TTL: time.Hour}))
+		update(t, r, "c", health.Critical, "broken")
+		h.catalog.setDown(&mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"})
+		update(t, r, "c", health.Passing, "")
+		h.start(t, "1")
+		r = h.start(t, "1")
+		h.catalog.setDown(nil)
+		settle(2 * FullSyncInterval)
+		expect(t, "after the outage", h.listed(t), "c=passing")
+
+		path := r.store.path(stateFolder, "c")
+		passing, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		update(t, r, "c", health.Critical, "broken")
+		h.stop()
+		if err := os.WriteFile(path, passing, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		h.start(t, "1")
+		expect(t, "after a failure that the disk has missed", h.listed(t), "c=critical")
 	})
 }
 
