@@ -33,6 +33,8 @@ func writeFile(path string, value any) error {
 // record is the content of the file at [Config.Path].
 type record struct {
 	memory
+	// Datacenter is the datacenter that the memory describes. Release 0.17 does not save it.
+	Datacenter string `json:",omitempty"`
 	// Waited is how long the agent has waited for its former servers. Without it, a refusal would
 	// never end at an agent that restarts more often than every maxRefusal.
 	Waited time.Duration `json:",omitempty"`
@@ -51,7 +53,7 @@ func (w *Witness) keepSaved(ctx context.Context) {
 		case <-time.After(saveInterval):
 		}
 		w.mu.Lock()
-		r := record{w.memory, w.refusals.waited(ahead)}
+		r := record{w.memory, w.Datacenter, w.refusals.waited(ahead)}
 		changed := w.unsaved || r.Waited != w.savedWait
 		w.unsaved, w.savedWait = false, r.Waited
 		w.mu.Unlock()

@@ -33,7 +33,9 @@ type Pool interface {
 type Config struct {
 	// Path is the file for the memory. If it is empty, the memory is not saved.
 	Path string
-	Pool Pool
+	// Datacenter is the agent's datacenter. A saved memory of another datacenter is ignored.
+	Datacenter string
+	Pool       Pool
 	// CallOutside sends an RPC to a server at an RPC address, on a new connection.
 	CallOutside func(ctx context.Context, id, address string, query []byte) ([]byte, error)
 	// Disconnect closes the agent's RPC connections to a server.
@@ -70,6 +72,9 @@ type Witness struct {
 // Open reads the agent's memory. The caller must then call [Witness.Run].
 func Open(c Config) *Witness {
 	saved := readFile[record](c.Path)
+	if saved.Datacenter != "" && saved.Datacenter != c.Datacenter {
+		saved = record{}
+	}
 	return &Witness{
 		Config: c, memory: saved.memory, savedWait: saved.Waited,
 		refusals: refusals{servers: map[Server]*refused{}, latest: time.Now(), inherited: min(max(saved.Waited, 0), maxRefusal)},

@@ -1,7 +1,9 @@
 package witness
 
 import (
+	"context"
 	"errors"
+	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -377,4 +379,26 @@ func TestExclusionsChangeUnderTheLock(t *testing.T) {
 			t.Errorf("the join returns %v, or leaves the copy excluded", err)
 		}
 	})
+}
+
+func TestMemoryBelongsToADatacenter(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "witness.json")
+	open := func(datacenter string) *Witness {
+		return Open(Config{Path: path, Datacenter: datacenter, Logger: slog.New(slog.DiscardHandler)})
+	}
+	// This is the file of release 0.17, which names no datacenter.
+	if err := os.WriteFile(path, []byte(`{"Cluster":"`+ownCluster+`","Voters":["10.0.0.1:8301"]}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	w := open("dc1")
+	if w.MayAdopt(otherCluster) {
+		t.Error("an upgrade has erased the memory")
+	}
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	w.unsaved = true
+	w.keepSaved(stopped)
+	if open("dc1").MayAdopt(otherCluster) || !open("dc2").MayAdopt(otherCluster) {
+		t.Error("the saved memory must apply in dc1, and not in dc2")
+	}
 }
