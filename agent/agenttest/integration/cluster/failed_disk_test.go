@@ -168,8 +168,8 @@ func TestDiscoveryAtServerWithFailedDisk(t *testing.T) {
 	})
 }
 
-// Each kind of read takes the detour in all consistency modes or in none. Otherwise a stale read
-// would return an older result than a default read before it.
+// Each kind of read takes the detour in all consistency modes. Otherwise the holder of a lock could
+// not read it, or a stale read would return an older result than a default read before it.
 func TestReadsAtServerWithFailedDiskDoNotGoBack(t *testing.T) {
 	forEachDiskFault(t, func(t *testing.T, breakDisk func(*disk)) {
 		c, disks := startWithDisks(t, 0)
@@ -185,16 +185,14 @@ func TestReadsAtServerWithFailedDiskDoNotGoBack(t *testing.T) {
 		write("later")
 		time.Sleep(time.Second) // the other follower applies the writes
 
-		detoured := []string{"/v1/health/service/web?", "/v1/health/node/host?", "/v1/catalog/node/host?", "/v1/catalog/node-services/host?"}
-		others := []string{"/v1/kv/key?raw", "/v1/catalog/service/web?", "/v1/health/checks/web?", "/v1/health/state/any?", "/v1/catalog/services?"}
-		for _, path := range slices.Concat(detoured, others) {
-			_, first, err := former.Do(t.Context(), http.MethodGet, path, nil) // fails without the detour
-			if slices.Contains(detoured, path) && !strings.Contains(first, "later") {
-				t.Errorf("%s: a default read returned %s, %v", path, first, err)
-			}
-			_, second, err := former.Do(t.Context(), http.MethodGet, path+"&stale", nil)
-			if err != nil || (strings.Contains(first, "later") && !strings.Contains(second, "later")) {
-				t.Errorf("%s: a default read returned %s, and a later stale read %s, %v", path, first, second, err)
+		for _, path := range []string{
+			"/v1/health/service/web?", "/v1/health/node/host?", "/v1/catalog/node/host?", "/v1/catalog/node-services/host?",
+			"/v1/kv/key?raw", "/v1/catalog/service/web?", "/v1/health/checks/web?", "/v1/health/state/any?", "/v1/catalog/services?",
+		} {
+			for _, mode := range []string{"", "&stale", "&index=1&wait=1s", "&stale&index=1&wait=1s"} {
+				if _, body, err := former.Do(t.Context(), http.MethodGet, path+mode, nil); !strings.Contains(body, "later") {
+					t.Errorf("%s returned %s, %v", path+mode, body, err)
+				}
 			}
 		}
 	})
