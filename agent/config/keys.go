@@ -241,7 +241,7 @@ var agentKeys = []Key{
 	{Path: "http_config.use_cache", Type: Bool, Usage: "serve `?cached` requests from the agent cache"},
 	{Path: "default_query_time", Type: Duration, Flag: "default-query-time", Usage: "default `duration` that a blocking query waits"},
 	{Path: "max_query_time", Type: Duration, Flag: "max-query-time", Usage: "maximum `duration` that a blocking query waits"},
-	{Path: "discovery_max_stale", Type: Duration, Usage: "if set, any server may answer catalog and health requests that specify no consistency mode, with data that is at most this stale"},
+	{Path: "discovery_max_stale", Type: Duration, Derived: true, Usage: "if set, any server may answer catalog and health requests that specify no consistency mode, with data that is at most this stale"},
 	{Path: "discovery_fallback_max_stale", Type: Duration, Usage: "while the leader is unavailable, any server may answer catalog and health requests that specify no consistency mode, with data that is at most this stale. Blocking queries are answered that way at all times. Ignored if `discovery_max_stale` is set"},
 	{Path: "discovery_cache_max_age", Type: Duration, Reloadable: true, Usage: "how long a client agent keeps an unused service lookup result in the cache from which it answers during server outages. At startup, the agent does not load older results from the cache file. 0 disables that file, and also stops the agent from serving cached instances that the servers have lost ([held instances](../operations/outages.md#held-instances))"},
 	{Path: "disable_http_unprintable_char_filter", Type: Bool, Usage: "allow non-printable characters in request paths"},

@@ -44,14 +44,14 @@ func sharedProtocolKeys(name, title, usualPort string) []Key {
 // optional front end, such as etcd.
 func portKeys(name, title, usualPort, tlsRemark string) []Key {
 	override := func(field string, t Type, oneOf ...string) Key {
-		return Key{Path: "tls." + name + "." + field, Type: t, OneOf: oneOf, Reloadable: true, Usage: "overrides `tls.defaults." + field + "` for the " + title + " port"}
+		return Key{Path: "tls." + name + "." + field, Type: t, OneOf: oneOf, Derived: t == Bool, Reloadable: true, Usage: "overrides `tls.defaults." + field + "` for the " + title + " port"}
 	}
 	return []Key{
 		{Path: "ports." + name, Type: Int, Range: portRange, Flag: name + "-port", Usage: title + " client `port`, usually " + usualPort + "; -1 disables it"},
 		{Path: "addresses." + name, Type: String, Usage: title + " listen addresses; overrides `client_addr`"},
 		{Path: "limits." + name + "_max_conns_per_client", Type: Int, Range: natural, Reloadable: true, Usage: "maximum concurrent " + title + " connections per client address; 0 means unlimited"},
 		{Path: "tls." + name, Type: Object},
-		{Path: "tls." + name + ".enabled", Type: Bool, Usage: "require TLS on the " + title + " port. By default, a port that other hosts can reach is [as strict as the HTTP API](../operations/encryption.md#etcd-zookeeper-and-xds)" + tlsRemark},
+		{Path: "tls." + name + ".enabled", Type: Bool, Derived: true, Usage: "require TLS on the " + title + " port. By default, a port that other hosts can reach is [as strict as the HTTP API](../operations/encryption.md#etcd-zookeeper-and-xds)" + tlsRemark},
 		override("ca_file", String),
 		override("ca_path", String),
 		override("cert_file", String),

@@ -381,10 +381,19 @@ func TestCompareWithZeros(t *testing.T) {
 	if report := Compare(plain, plain, with("raft_prevote_disabled = false\nretry_join = []\ndns_config { only_passing = false, node_ttl = \"0s\" }\nnode_meta {}")); len(report.Applied)+len(report.Restart) > 0 {
 		t.Errorf("got %+v", report)
 	}
-	// The default of leave_on_terminate depends on whether the agent is a server, so setting it
-	// counts as a change.
-	if report := Compare(plain, plain, with("leave_on_terminate = false")); len(report.Restart) != 1 {
-		t.Errorf("got %+v", report)
+	// These keys inherit their defaults, or derive them from other settings, so a zero is a change.
+	for _, setting := range []string{
+		"leave_on_terminate = false", `discovery_max_stale = "0s"`,
+		"tls { internal_rpc { verify_incoming = false } }", "tls { internal_rpc { verify_outgoing = false } }",
+		"tls { internal_rpc { verify_server_hostname = false } }", "tls { https { verify_incoming = false } }",
+		"verify_incoming_rpc = false", "tls { etcd { verify_incoming = false } }", "tls { xds { enabled = false } }",
+	} {
+		changed := with(setting)
+		for _, report := range []Report{Compare(plain, plain, changed), Compare(changed, changed, plain)} {
+			if len(report.Applied)+len(report.Restart) != 1 {
+				t.Errorf("%s: got %+v", setting, report)
+			}
+		}
 	}
 }
 
