@@ -106,6 +106,7 @@ func TestE2EDebugConfig(t *testing.T) {
 	for field, want := range map[string]string{
 		"DNSAddrs": fmt.Sprintf("[tcp://127.0.0.1:%d udp://127.0.0.1:%[1]d]", s.Ports.DNS),
 		"GRPCPort": "-1", "GRPCTLSPort": "-1", "ConnectEnabled": "false",
+		"Telemetry": "map[DisableHostname:false MetricsPrefix:consul PrometheusOpts:map[Expiration:24h0m0s]]",
 	} {
 		if got := fmt.Sprint(self["DebugConfig"][field]); got != want {
 			t.Errorf("%s is %s, want %s", field, got, want)
