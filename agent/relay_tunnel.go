@@ -55,12 +55,12 @@ func (a *Agent) connectTunnels() {
 			case <-ctx.Done():
 				return nil, ctx.Err()
 			}
-			return dialTunnel(ctx, dialer, protocol, id, timeout)
+			return dialTunnel(ctx, a.renewer, protocol, id, timeout)
 		}
 	}
 }
 
-func dialTunnel(ctx context.Context, dialer rpc.Dialer, protocol byte, id string, timeout time.Duration) (net.Conn, error) {
+func dialTunnel(ctx context.Context, dialer *rpc.Renewer, protocol byte, id string, timeout time.Duration) (net.Conn, error) {
 	for retries := tunnelRetries; ; retries-- {
 		conn, err := dialer.Dial(ctx, protocol, id, timeout)
 		if !errors.Is(err, &rpc.Refusal{Status: rpc.StatusBusy}) || retries == 0 || !backoff.Sleep(ctx, tunnelRetryPause) {

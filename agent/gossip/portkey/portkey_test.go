@@ -132,7 +132,11 @@ func TestRotationSpreadsTheReconnections(t *testing.T) {
 		server.currentPolicy()
 		var reconnected atomic.Int32
 		for range agents {
-			go pool.gate().Run(t.Context(), func() { reconnected.Add(1) })
+			go pool.gate().Run(t.Context(), func(upgraded bool) {
+				if !upgraded {
+					reconnected.Add(1)
+				}
+			})
 		}
 		synctest.Wait()
 		pool.change(func() { pool.keys = [][]byte{second} })
@@ -161,7 +165,11 @@ func TestReconnectsOnceAServerIsUpgraded(t *testing.T) {
 		g := pool.gate()
 		g.IsServer = true
 		var reconnected atomic.Int32
-		go g.Run(t.Context(), func() { reconnected.Add(1) })
+		go g.Run(t.Context(), func(upgraded bool) {
+			if upgraded {
+				reconnected.Add(1)
+			}
+		})
 		g.KeyFor("a")
 		for want := range int32(2) {
 			time.Sleep(2 * checkInterval)

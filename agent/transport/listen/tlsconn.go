@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -57,7 +58,8 @@ type tracked[S comparable] struct {
 }
 
 // Add tracks a connection that was accepted under settings. Whenever the settings change, check is
-// called with the new ones. If it returns an error, conn is closed after a grace period.
+// called with the new ones. If it returns an error, it is called again after a grace period, and conn
+// is closed if it still returns one.
 func (t *TLSTracker[S]) Add(conn net.Conn, settings S, check func(S) error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -84,15 +86,21 @@ func (t *TLSTracker[S]) Run(ctx context.Context, current func() S, logger *slog.
 			return
 		case <-tick.C:
 		}
-		log := logger.Warn // only once, because one change can affect thousands of connections
-		for conn, c := range t.outdated(current) {
-			if err := c.check(c.settings); err != nil {
-				log("closing a connection that the new security settings reject", "from", conn.RemoteAddr(), "reason", err)
-				log = logger.Debug
-				t.Remove(conn)
-				time.AfterFunc(gracePeriod, func() { _ = conn.Close() })
-			}
+		rejected := t.outdated(current)
+		maps.DeleteFunc(rejected, func(_ net.Conn, c *tracked[S]) bool { return c.check(c.settings) == nil })
+		if len(rejected) == 0 {
+			continue
 		}
+		time.AfterFunc(gracePeriod, func() {
+			log := logger.Warn // only once, because one change can affect thousands of connections
+			for conn, c := range rejected {
+				if err := c.check(current()); err != nil {
+					log("closing a connection that the new security settings reject", "from", conn.RemoteAddr(), "reason", err)
+					log = logger.Debug
+					go conn.Close() // closing a TLS connection can wait for its peer
+				}
+			}
+		})
 	}
 }
 

@@ -27,6 +27,8 @@ const (
 	// ProtocolEtcd and ProtocolZooKeeper carry one connection that a client agent relays.
 	ProtocolEtcd      byte = 6
 	ProtocolZooKeeper byte = 7
+	// protocolRenew carries one request of a [Renewer].
+	protocolRenew byte = 8
 )
 
 // These are the formats of a hello and of the data after it. The numbers are part of the wire

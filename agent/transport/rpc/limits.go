@@ -88,6 +88,11 @@ const (
 	pacePoll      = 50 * time.Microsecond
 	maxPaceDelay  = 20 * time.Millisecond
 
+	// maxRenewals is how many connections one request of a [Renewer] may name. renewalRetry is the
+	// pause before such a request is repeated, if the server was busy or did not respond.
+	maxRenewals  = 1024
+	renewalRetry = 500 * time.Millisecond
+
 	// callsBacklog replaces AcceptBacklog for RPC connections, of which thousands can arrive together.
 	callsBacklog = 4096
 

@@ -72,6 +72,7 @@ type Mux struct {
 
 	open      listen.Counter[source]      // counts open connections, including those in their handshake
 	tracker   listen.TLSTracker[Security] // rechecks accepted connections when the TLS settings change
+	renewable sync.Map                    // maps a sessionID to the connection's *atomic.Pointer[caller]
 	connects  *rate.Limiter               // limits the rate of completed handshakes of client agents
 	perClient atomic.Int64                // the connection limit for each protocol and IP address
 }
@@ -307,6 +308,14 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	if status == StatusAccepted {
 		peer, acceptance, status = security.authenticate(conn, h)
 	}
+	if status == StatusAccepted && h.protocol == protocolRenew {
+		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout))
+		if _, err := conn.Write(acceptance); err == nil {
+			m.serveRenewal(conn, peer, security)
+		}
+		return
+	}
 	if status == StatusAccepted && m.queueOf(h.protocol).needsCredential.Load() && peer.key == nil && !security.Only {
 		status = StatusNoKey
 	}
@@ -326,8 +335,15 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 		return
 	}
 	taken := &acceptedConn{client: !peer.isServer, remote: h.protocol == protocolRemote, outsider: peer.admission == notAdmitted, yield: yield}
+	var credentials atomic.Pointer[caller]
+	credentials.Store(&peer)
+	session, isTLS := sessionOf(conn)
+	if isTLS && (h.protocol == ProtocolRaft || isRelayed(h.protocol)) {
+		m.renewable.Store(session, &credentials)
+	}
 	taken.Conn = listen.AfterClose(conn, func() {
 		m.tracker.Remove(raw)
+		m.renewable.Delete(session)
 		m.release(h.protocol, from)
 		if claims {
 			m.claim.release()
@@ -340,7 +356,7 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 		time.AfterFunc(outsiderTime, func() { _ = raw.Close() })
 	}
 	m.tracker.Add(raw, security, func(next Security) error {
-		err := next.recheck(peer)
+		err := next.recheck(*credentials.Load())
 		taken.draining.Store(err != nil)
 		return err
 	})
@@ -393,7 +409,7 @@ func (m *Mux) checkHello(h hello, err error) Status {
 		return StatusMalformed
 	case h.protocol == protocolFrames:
 		return StatusNotServed
-	case m.queueOf(h.protocol) == nil:
+	case m.queueOf(h.protocol) == nil && h.protocol != protocolRenew:
 		return StatusUnknownProtocol
 	case h.protocol != protocolRemote && !sameCluster(h.cluster, m.cfg.Cluster()):
 		return StatusWrongCluster
@@ -401,6 +417,8 @@ func (m *Mux) checkHello(h hello, err error) Status {
 		return StatusWrongCluster
 	case h.target != m.cfg.ID:
 		return StatusWrongTarget
+	case h.protocol == protocolRenew:
+		return StatusAccepted
 	}
 	return m.queueOf(h.protocol).status()
 }

@@ -69,7 +69,7 @@ func checkProtocol(conn net.Conn, protocol byte) Status {
 	switch {
 	case (state.NegotiatedProtocol == signingALPN) != (protocol == protocolSign):
 		return StatusNotServed
-	case protocol != ProtocolCalls && !isRelayed(protocol) && certs.AutoEncrypted(state.PeerCertificates):
+	case protocol != ProtocolCalls && protocol != protocolRenew && !isRelayed(protocol) && certs.AutoEncrypted(state.PeerCertificates):
 		return StatusNoServer
 	}
 	return StatusAccepted

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/integration"
@@ -87,4 +88,28 @@ func testGossipKeysAreReplacedUnderLoad(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the file of keys: %v %v", info, err)
 	}
+}
+
+// A new Raft connection takes four round trips until its first response, which exceeds the election
+// timeout here.
+func TestKeyRotationKeepsADistantLeader(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		const oldKey, newKey = "YSBrZXkgb2YgMTYgYiAwMA==", "YSBrZXkgb2YgMTYgYiAwMQ=="
+		c := agenttest.StartCluster(t, 3, 0, agenttest.HCL(fmt.Sprintf("encrypt = %q\nperformance { raft_multiplier = 2 }", oldKey)))
+		time.Sleep(10 * time.Second)
+		c.Net.Delay(150*time.Millisecond, 0)
+		time.Sleep(10 * time.Second)
+		leader := c.Leader()
+		term := integration.Stats(t, leader)["raft"]["term"]
+		for _, step := range [][2]string{{http.MethodPost, newKey}, {http.MethodPut, newKey}, {http.MethodDelete, oldKey}} {
+			if status, text, err := leader.Do(t.Context(), step[0], "/v1/operator/keyring", strings.NewReader(`{"Key": "`+step[1]+`"}`)); status != http.StatusOK {
+				t.Fatalf("%s: %d %s %v", step[0], status, text, err)
+			}
+		}
+		time.Sleep(20 * time.Second)
+		leader.Put(t, "/v1/kv/key", "value")
+		if now := integration.Stats(t, leader)["raft"]["term"]; now != term || term == "" {
+			t.Errorf("the term has changed from %q to %q", term, now)
+		}
+	})
 }
