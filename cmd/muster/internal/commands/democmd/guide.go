@@ -10,6 +10,31 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
+// suggestions has no comments after its commands, because an interactive zsh would pass them on as
+// arguments.
+const suggestions = `
+List the agents, find the instances of web, call one, and see the canary's share:
+  %[1]s members
+  dig @%[2]s -p %[3]d web.service.consul SRV
+  curl http://%[4]s/
+  %[1]s traffic show web
+
+Break an instance, and see what needs attention and why:
+  %[1]s demo kill web-2
+  %[1]s status
+  %[1]s why web
+
+Kill the leader, see the new leader, and restart the instance and the server:
+  %[1]s demo kill leader
+  %[1]s operator raft list-peers
+  %[1]s demo repair
+
+Add your own service:
+  %[1]s services register -name=mine -port=3000
+
+Press Ctrl-C to stop the cluster and remove its data.
+`
+
 // printGuide prints the addresses and some commands to try. program is the binary's name as the user typed it.
 func printGuide(w io.Writer, program, dir string, environment []string) {
 	var text strings.Builder
@@ -22,28 +47,15 @@ func printGuide(w io.Writer, program, dir string, environment []string) {
 		{"  ZooKeeper", address(entry.zookeeper)},
 		{"  Logs", dir},
 	}, 2)
-	text.WriteString("\nTry these in another terminal:\n\n")
+	text.WriteString("\nTry these commands in another terminal.\n")
 	if names := connectionVariables(environment); len(names) > 0 {
 		unset := "unset " + strings.Join(names, " ")
 		if runtime.GOOS == "windows" {
 			unset = "Remove-Item Env:" + strings.Join(names, ", Env:")
 		}
-		fmt.Fprintf(&text, "  # First, so that the commands reach the demo and not another cluster:\n  %s\n\n", unset)
+		fmt.Fprintf(&text, "\nFirst make the commands reach the demo, and not another cluster:\n  %s\n", unset)
 	}
-	cli.PrintTable(&text, [][]string{
-		{"  " + program + " members", "# list the agents"},
-		{fmt.Sprintf("  dig @%s -p %d web.service.consul SRV", host, entry.dns), "# find the instances of web"},
-		{"  curl http://" + address(instances[0].port) + "/", "# call one"},
-		{"  " + program + " traffic show web", "# see the canary's share"},
-		{"  " + program + " demo kill web-2", "# break an instance"},
-		{"  " + program + " status", "# see what needs attention"},
-		{"  " + program + " why web", "# see the details"},
-		{"  " + program + " demo kill leader", "# kill the leader"},
-		{"  " + program + " operator raft list-peers", "# see the new leader"},
-		{"  " + program + " demo repair", "# restart both"},
-		{"  " + program + " services register -name=mine -port=3000", "# add your own service"},
-	}, 2)
-	text.WriteString("\nPress Ctrl-C to stop the cluster and remove its data.\n")
+	fmt.Fprintf(&text, suggestions, program, host, entry.dns, address(instances[0].port))
 	fmt.Fprint(w, text.String())
 }
 
