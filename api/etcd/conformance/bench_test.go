@@ -60,7 +60,8 @@ func newProduct(b *testing.B, nodes []*node, keys int) *product {
 
 func benchKey(group string, n int) string { return fmt.Sprintf("/%s/%08d", group, n) }
 
-func benchValue() string { return strings.Repeat("v", valueBytes) }
+// benchValue returns another value each time.
+func benchValue() string { return fmt.Sprintf("%0*d", valueBytes, rand.Uint64()) }
 
 // BenchmarkBesideEtcd reports operations per second and per CPU second of all servers. A ratio above 1 favors
 // Muster. Rows run for a fixed time, so use -benchtime=1x.

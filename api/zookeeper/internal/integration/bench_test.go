@@ -3,9 +3,8 @@ package integration_test
 import (
 	"bufio"
 	"fmt"
+	"math/rand/v2"
 	"net"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -36,9 +35,12 @@ func BenchmarkRequests(b *testing.B) {
 			var sent atomic.Int64
 			var done sync.WaitGroup
 			for i, c := range clients[:connections] {
-				requests := slices.Repeat(frame(append(fields{1}, request(fmt.Sprint("/", i))...)...), pipelined)
 				done.Go(func() {
 					for sent.Add(int64(pipelined)) <= int64(b.N) {
+						var requests []byte
+						for range pipelined {
+							requests = append(requests, frame(append(fields{1}, request(fmt.Sprint("/", i))...)...)...)
+						}
 						c.Write(requests)
 						for range pipelined {
 							if code := int32At(c.frame(), 12); code != 0 {
@@ -51,7 +53,7 @@ func BenchmarkRequests(b *testing.B) {
 			done.Wait()
 		})
 	}
-	write := func(path string) fields { return set(path, strings.Repeat("x", 100)) }
+	write := func(path string) fields { return set(path, fmt.Sprintf("%0100d", rand.Uint64())) }
 	run("set", 1, 1, write)
 	run("set", 16, 1, write)
 	run("set", 64, 1, write)

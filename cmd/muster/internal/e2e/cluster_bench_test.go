@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"slices"
@@ -42,7 +43,7 @@ type question struct {
 
 // asking opens authorizers connections to address, and assigns the encoded requests in texts to them in
 // rotation. The returned function sends requests on all connections for a given duration, and
-// returns the number of requests.
+// returns the number of requests. The body of a PUT request changes each time.
 func asking(b *testing.B, authorizers int, network, address string, texts ...[]byte) func(time.Duration) int {
 	b.Helper()
 	var all []*question
@@ -87,9 +88,16 @@ func asking(b *testing.B, authorizers int, network, address string, texts ...[]b
 	return run
 }
 
+// changeValue replaces the last eight bytes of a value. Benchmarks of writes must change their data,
+// because a write of the stored value skips most of Muster's work.
+func changeValue(value []byte) { strconv.AppendInt(value[:len(value)-8], 1e7+rand.Int64N(9e7), 10) }
+
 // askHTTP sends the request and reads the response. It parses as little as possible, to leave the
 // machine's CPU time to the agent.
 func (q *question) askHTTP() error {
+	if bytes.HasPrefix(q.bytes, []byte("PUT ")) {
+		changeValue(q.bytes)
+	}
 	if err := q.SetDeadline(time.Now().Add(askLimit)); err != nil {
 		return err
 	}

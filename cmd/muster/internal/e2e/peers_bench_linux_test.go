@@ -96,7 +96,8 @@ func (asTheyAre) Unmarshal([]byte, any) error         { return nil }
 func (asTheyAre) Name() string                        { return "proto" }
 
 // etcdServers starts n etcd servers, and returns a contestant whose clients each write their own
-// key over gRPC.
+// key over gRPC. Like the goroutines of a program with etcd's client, they share one connection to
+// each server.
 func etcdServers(b *testing.B, n int) *contestant {
 	b.Helper()
 	path, err := exec.LookPath("etcd")
@@ -121,10 +122,11 @@ func etcdServers(b *testing.B, n int) *contestant {
 		key := fmt.Sprintf("bench/%d", client)
 		message := append([]byte{0x0a, byte(len(key))}, key...)                          // field 1
 		message = append(append(message, 0x12, 0x80, 0x02), strings.Repeat("v", 256)...) // field 2, of 256 bytes
-		return clients[client].Invoke(ctx, "/etcdserverpb.KV/Put", message, nil, grpc.ForceCodec(asTheyAre{}))
+		changeValue(message)
+		return clients[client%n].Invoke(ctx, "/etcdserverpb.KV/Put", message, nil, grpc.ForceCodec(asTheyAre{}))
 	}
-	for i := range manyAuthorizers {
-		client, err := grpc.NewClient(fmt.Sprintf("127.0.0.1:%d", ports[i%n]), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	for i := range n {
+		client, err := grpc.NewClient(fmt.Sprintf("127.0.0.1:%d", ports[i]), grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -136,7 +138,7 @@ func etcdServers(b *testing.B, n int) *contestant {
 		end := time.Now().Add(d)
 		var done atomic.Int64
 		var group sync.WaitGroup
-		for i := range clients {
+		for i := range manyAuthorizers {
 			group.Go(func() {
 				for time.Now().Before(end) {
 					if err := put(context.Background(), i); err != nil {
@@ -153,7 +155,8 @@ func etcdServers(b *testing.B, n int) *contestant {
 	return out
 }
 
-// BenchmarkWritesBesideEtcd compares Muster with etcd while 64 clients write values of 256 bytes.
+// BenchmarkWritesBesideEtcd compares Muster with etcd while 64 clients write changing values of 256
+// bytes. Each HTTP client has its own connection, because HTTP/1.1 cannot share one.
 // Both systems acknowledge a write only when it is on the disks of a quorum of servers.
 //
 // The clients are spread over the servers. The CPU time is per request, is summed over all servers,

@@ -133,10 +133,16 @@ func (l znodeLoad) connect(b *testing.B, e ensemble) (clients *contestant, disco
 		if err != nil {
 			b.Fatal(err)
 		}
-		requests := slices.Repeat([]zktest.Request{{Op: l.op, Path: node.Path, Data: data, Version: zktest.AnyVersion}}, l.depth)
+		requests := make([]zktest.Request, l.depth)
+		for i := range requests {
+			requests[i] = zktest.Request{Op: l.op, Path: node.Path, Data: slices.Clone(data), Version: zktest.AnyVersion}
+		}
 		conns = append(conns, conn)
 		runs = append(runs, func(d time.Duration) (done int) {
 			for end := time.Now().Add(d); time.Now().Before(end); done += len(requests) {
+				for _, r := range requests {
+					changeValue(r.Data)
+				}
 				if _, err := conn.Do(requests...); err != nil {
 					b.Error(err)
 					break
