@@ -62,8 +62,8 @@ func TestACLCommandsArePrepared(t *testing.T) {
 		{&acl.Bootstrap{Token: acl.Token{Accessor: aclID}}, 3, "no SecretID is set"},
 		{&acl.Bootstrap{Token: acl.ManagementToken(aclID, aclSecret, "", 1)}, 3, ""},
 		{&acl.DeleteToken{}, 3, ""},
-		{&acl.SetAuthMethod{Method: acl.AuthMethod{Name: "ci", Type: "jwt", Config: `{"JWKSURL": "https://ci.example"}`}}, 5, ""},
-		{&acl.SetAuthMethod{Method: acl.AuthMethod{Name: "k8s", Type: "kubernetes", Config: `{"Host": "https://k8s.example", "ServiceAccountJWT": "x"}`}}, 5, ""},
+		{&acl.SetAuthMethod{Method: acl.AuthMethod{Name: "ci", Type: "jwt", Config: `{"JWKSURL": "https://ci.example"}`}}, 3, ""},
+		{&acl.SetAuthMethod{Method: acl.AuthMethod{Name: "k8s", Type: "kubernetes", Config: `{"Host": "https://k8s.example", "ServiceAccountJWT": "x"}`}}, 3, ""},
 	} {
 		r := Prepare(c.cmd)
 		if c.want == "" && r != nil || c.want != "" && (r == nil || r.Err.Code != mvcc.Invalid || !strings.Contains(r.Err.Text, c.want)) {
@@ -75,22 +75,14 @@ func TestACLCommandsArePrepared(t *testing.T) {
 	}
 }
 
-func TestNullRulesWaitForTheUpgrade(t *testing.T) {
-	for rules, want := range map[string]int{
-		`{"keyring": null, "key": null, "operator": "read"}`:         8,
-		`{"service": {"a": {"policy": "read", "intentions": null}}}`: 8,
-		`{"Keyring": null, "etcd_key": null, "namespace": null}`:     3,
-		`key "null" { policy = "read" }`:                             3,
+func TestRulesMayHaveNulls(t *testing.T) {
+	for _, rules := range []string{
+		`{"keyring": null, "key": null, "operator": "read"}`,
+		`{"service": {"a": {"policy": "read", "intentions": null}}}`,
+		`{"Keyring": null, "etcd_key": null, "namespace": null}`,
 	} {
-		cmd := &acl.SetPolicy{Policy: acl.Policy{ID: aclID, Name: "p", Rules: rules}, Create: true}
-		if r := Prepare(cmd); r != nil {
+		if r := Prepare(&acl.SetPolicy{Policy: acl.Policy{ID: aclID, Name: "p", Rules: rules}, Create: true}); r != nil {
 			t.Errorf("%s: %v", rules, r.Err)
-		}
-		m := NewMachine()
-		m.Apply(entry(t, 1, cmd))
-		stored, _ := m.View().MinProtocol()
-		if got, err := Needs(nil).Of(mustEncode(t, cmd)); got != want || stored != want || err != nil {
-			t.Errorf("%s: the command needs version %d and the state %d, want %d (%v)", rules, got, stored, want, err)
 		}
 	}
 }

@@ -24,7 +24,7 @@ var aclDomain = domain{
 	store: aclStore,
 	rows: []rowDecl{
 		row[acl.Policy]{
-			kind: 80, since: 3, fieldsSince: (*acl.Policy).MinProtocol, name: "ACLPolicy",
+			kind: 80, since: 3, name: "ACLPolicy",
 			indexes: func(r *acl.Policy) int {
 				return indexEntries(3, len(r.Rules)/2+parsedRuleBytes*(1+strings.Count(r.Rules, "{")))
 			},
@@ -38,7 +38,7 @@ var aclDomain = domain{
 			indexes: func(r *acl.Token) int { return indexEntries(2, sha256.Size) },
 		},
 		row[acl.LastModified]{kind: 83, since: 3, name: "ACLMark", group: "Index"},
-		row[acl.AuthMethod]{kind: 84, since: 3, fieldsSince: (*acl.AuthMethod).MinProtocol, name: "ACLAuthMethod"},
+		row[acl.AuthMethod]{kind: 84, since: 3, name: "ACLAuthMethod"},
 		row[acl.BindingRule]{kind: 85, since: 3, name: "ACLBindingRule"},
 	},
 	commands: []commandDecl{
@@ -53,9 +53,8 @@ var aclDomain = domain{
 		},
 		command[acl.SetPolicy]{
 			kind: 82, since: 3, applyMetric: "fsm.acl.policy", global: alwaysGlobal[acl.SetPolicy],
-			validate:    (*acl.SetPolicy).Validate,
-			fieldsSince: func(c *acl.SetPolicy) int { return c.Policy.MinProtocol() },
-			apply:       func(tx *Txn, c *acl.SetPolicy) Result { return aclResult(tx.ACL().SetPolicy(c)) },
+			validate: (*acl.SetPolicy).Validate,
+			apply:    func(tx *Txn, c *acl.SetPolicy) Result { return aclResult(tx.ACL().SetPolicy(c)) },
 		},
 		command[acl.DeletePolicy]{
 			kind: 83, since: 3, grows: never[acl.DeletePolicy], applyMetric: "fsm.acl.policy", global: alwaysGlobal[acl.DeletePolicy],
@@ -93,9 +92,8 @@ var aclDomain = domain{
 		},
 		command[acl.SetAuthMethod]{
 			kind: 89, since: 3, applyMetric: "fsm.acl.authmethod",
-			validate:    (*acl.SetAuthMethod).Validate,
-			fieldsSince: func(c *acl.SetAuthMethod) int { return c.Method.MinProtocol() },
-			apply:       func(tx *Txn, c *acl.SetAuthMethod) Result { return aclResult(tx.ACL().SetAuthMethod(c)) },
+			validate: (*acl.SetAuthMethod).Validate,
+			apply:    func(tx *Txn, c *acl.SetAuthMethod) Result { return aclResult(tx.ACL().SetAuthMethod(c)) },
 		},
 		command[acl.DeleteAuthMethod]{
 			kind: 90, since: 3, applyMetric: "fsm.acl.authmethod",

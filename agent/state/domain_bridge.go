@@ -19,15 +19,13 @@ var bridgeDomain = domain{
 	rows: []rowDecl{
 		row[bridge.Bridge]{
 			kind: 55, since: 6, name: "Bridge",
-			fieldsSince: func(b *bridge.Bridge) int { return bridgeVersion(&b.Definition) },
 		},
 		row[bridge.Claim]{kind: 56, since: ClaimsVersion, name: "BridgeClaim"},
 	},
 	commands: []commandDecl{
 		command[bridge.Set]{
 			kind: 55, since: 6,
-			fieldsSince: func(c *bridge.Set) int { return bridgeVersion(&c.Definition) },
-			admit:       func(_ *View, c *bridge.Set) error { return c.Definition.Validate() },
+			admit: func(_ *View, c *bridge.Set) error { return c.Definition.Validate() },
 			apply: func(tx *Txn, c *bridge.Set) Result {
 				if err := tx.bridges().Set(c.Definition); err != nil {
 					return outcome(err)
@@ -60,12 +58,4 @@ var bridgeDomain = domain{
 			},
 		},
 	},
-}
-
-// bridgeVersion returns the protocol version that a bridge definition requires.
-func bridgeVersion(d *bridge.Definition) int {
-	if d.Format == bridge.Kubernetes {
-		return kubernetesVersion
-	}
-	return StoresVersion
 }

@@ -42,10 +42,9 @@ var clusterDomain = domain{
 					}
 				}
 			},
-			fieldsSince: transactionVersion,
-			validate:    validateTransaction,
-			admit:       (*View).admitTransaction,
-			apply:       (*Txn).applyTransaction,
+			validate: validateTransaction,
+			admit:    (*View).admitTransaction,
+			apply:    (*Txn).applyTransaction,
 		},
 		command[SetAutopilot]{
 			kind: 3, since: 2, applyMetric: "fsm.autopilot",

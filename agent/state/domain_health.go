@@ -20,19 +20,6 @@ var healthTable = table[health.Table, *health.Txn]{
 // Health returns the transaction on health checks.
 func (tx *Txn) Health() *health.Txn { return tx.open(healthTable).(*health.Txn) }
 
-func policyVersion(p *health.TrafficPolicy) int {
-	if p.HasLabels() {
-		return labelsVersion
-	}
-	if p.HasPercentages() {
-		return percentVersion
-	}
-	if p.PreferZone || p.MaxOverloadPercent != 0 {
-		return zonesVersion
-	}
-	return TrafficVersion
-}
-
 // healthDomain has no commands for checks: registrations and transactions write them.
 var healthDomain = domain{
 	table: healthTable,
@@ -42,15 +29,14 @@ var healthDomain = domain{
 			indexes: func(r *health.Check) int { return indexEntries(2, 2*len(r.Node)+len(r.ID)+len(r.ServiceID)) },
 		},
 		row[health.LastModified]{kind: 65, name: "HealthMark", group: "Index"},
-		row[health.TrafficPolicy]{kind: 76, since: 6, fieldsSince: policyVersion, name: "TrafficPolicy"},
+		row[health.TrafficPolicy]{kind: 76, since: 6, name: "TrafficPolicy"},
 		row[health.Drain]{kind: 78, since: drainVersion, name: "Drain"},
 	},
 	commands: []commandDecl{
 		command[health.SetTrafficPolicy]{
 			kind: 76, since: TrafficVersion, grows: never[health.SetTrafficPolicy], metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
-			fieldsSince: func(c *health.SetTrafficPolicy) int { return policyVersion(&c.Policy) },
-			validate:    func(c *health.SetTrafficPolicy) error { return c.Policy.Validate() },
-			admit:       (*View).admitTrafficPolicy,
+			validate: func(c *health.SetTrafficPolicy) error { return c.Policy.Validate() },
+			admit:    (*View).admitTrafficPolicy,
 			apply: func(tx *Txn, c *health.SetTrafficPolicy) Result {
 				return tx.editTrafficPolicy(c.Policy.Service, c.Next, c.CAS)
 			},

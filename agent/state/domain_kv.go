@@ -35,11 +35,11 @@ var kvDomain = domain{
 	table: kvTable,
 	store: kvStore,
 	rows: []rowDecl{
-		row[kv.Entry]{kind: 16, fieldsSince: entryVersion, name: "KV", group: "KVS", indexes: entryIndexes},
+		row[kv.Entry]{kind: 16, name: "KV", group: "KVS", indexes: entryIndexes},
 		row[kv.Tombstone]{kind: 17, name: "KVTombstone", group: "Tombstone", reclaimable: true},
 		row[kv.LastModified]{kind: 18, name: "KVMark", group: "Index"},
 		row[kv.Delay]{
-			kind: 19, since: 4, fieldsSince: delayVersion, name: "KVLockDelay",
+			kind: 19, since: 4, name: "KVLockDelay",
 			indexes: func(r *kv.Delay) int { return indexEntries(2, len(r.Key)) },
 		},
 	},
@@ -188,21 +188,4 @@ func entryIndexes(e *kv.Entry) int {
 		n += indexEntries(1, 0)
 	}
 	return n
-}
-
-// entryVersion returns the protocol version that a server needs to load the KV entry e, given the
-// fields that e uses.
-func entryVersion(e *kv.Entry) int {
-	if e.FencingToken != 0 || e.TTL != 0 {
-		return 4
-	}
-	return 1
-}
-
-// delayVersion is like entryVersion for a lock delay.
-func delayVersion(d *kv.Delay) int {
-	if d.Length != 0 {
-		return RestoreVersion
-	}
-	return 4
 }

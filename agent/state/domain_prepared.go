@@ -23,7 +23,7 @@ var preparedDomain = domain{
 	table: preparedTable,
 	rows: []rowDecl{
 		row[prepared.Query]{
-			kind: 112, since: 4, fieldsSince: (*prepared.Query).MinProtocol, name: "PreparedQuery",
+			kind: 112, since: 4, name: "PreparedQuery",
 			indexes: func(r *prepared.Query) int { return indexEntries(1+min(len(r.Name), 1)+min(len(r.Session), 1), 0) },
 		},
 		row[prepared.LastModified]{kind: 113, since: 4, name: "PreparedQueryMark", group: "Index"},
@@ -31,17 +31,15 @@ var preparedDomain = domain{
 	commands: []commandDecl{
 		command[prepared.Create]{
 			kind: 112, since: 4, metric: "prepared-query.apply", applyMetric: "fsm.prepared-query",
-			fieldsSince: func(c *prepared.Create) int { return c.Query.MinProtocol() },
-			validate:    func(c *prepared.Create) error { return validatePrepared(&c.Query) },
-			admit:       func(v *View, c *prepared.Create) error { return v.checkPreparedName(&c.Query) },
-			apply:       (*Txn).createPrepared,
+			validate: func(c *prepared.Create) error { return validatePrepared(&c.Query) },
+			admit:    func(v *View, c *prepared.Create) error { return v.checkPreparedName(&c.Query) },
+			apply:    (*Txn).createPrepared,
 		},
 		command[prepared.Update]{
 			kind: 113, since: 4, metric: "prepared-query.apply", applyMetric: "fsm.prepared-query",
-			fieldsSince: func(c *prepared.Update) int { return c.Query.MinProtocol() },
-			validate:    func(c *prepared.Update) error { return validatePrepared(&c.Query) },
-			admit:       func(v *View, c *prepared.Update) error { return v.checkPreparedName(&c.Query) },
-			apply:       (*Txn).updatePrepared,
+			validate: func(c *prepared.Update) error { return validatePrepared(&c.Query) },
+			admit:    func(v *View, c *prepared.Update) error { return v.checkPreparedName(&c.Query) },
+			apply:    (*Txn).updatePrepared,
 		},
 		command[prepared.Delete]{
 			kind: 114, since: 4, metric: "prepared-query.apply", applyMetric: "fsm.prepared-query",

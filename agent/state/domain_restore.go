@@ -32,15 +32,7 @@ const kindRestore = 7
 var restoreDomain = domain{
 	table: restoreTable,
 	rows: []rowDecl{
-		row[basis]{
-			kind: 2, since: RestoreVersion, name: "LogBasis",
-			fieldsSince: func(b *basis) int {
-				if b.Predecessor != "" {
-					return forkVersion
-				}
-				return restoreVersion(b.Recovery > 0, b.Began > 0)
-			},
-		},
+		row[basis]{kind: 2, since: RestoreVersion, name: "LogBasis"},
 		row[RestorePart]{kind: 3, since: RestoreVersion, name: "RestorePart", reclaimable: true},
 	},
 	commands: []commandDecl{
@@ -62,9 +54,6 @@ var restoreDomain = domain{
 		command[Restore]{
 			kind: kindRestore, since: RestoreVersion, apply: notLogged[Restore],
 			namedPorts: func(c *Restore) bool { return c.NamedPorts },
-			fieldsSince: func(c *Restore) int {
-				return restoreVersion(c.NewGeneration || c.KeepRegistrations, c.RecordLineage || c.KeepJoining)
-			},
 		},
 		command[RaiseIndex]{kind: 25, since: RestoreVersion, ignoresAbsent: true, apply: notLogged[RaiseIndex]},
 		command[ResetTime]{kind: 26, since: RestoreVersion, apply: notLogged[ResetTime]},
@@ -77,18 +66,6 @@ var restoreDomain = domain{
 			}),
 		},
 	},
-}
-
-// restoreVersion returns the protocol version that a [Restore] command, or the row that it writes,
-// requires. The arguments say whether it records a new [mvcc.Generation] and an [mvcc.Lineage].
-func restoreVersion(generation, lineage bool) int {
-	switch {
-	case lineage:
-		return LineageVersion
-	case generation:
-		return GenerationVersion
-	}
-	return RestoreVersion
 }
 
 // RestorePart is both the command and the row that store one part of a gzipped snapshot, until a

@@ -1,28 +1,18 @@
 package state
 
 import (
+	"slices"
+
 	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-func sharedRegisterVersion(c *shared.Register) int {
-	version := SharedVersion
-	if c.ResetIfMoved {
-		version = SharedResetVersion
-	}
-	for i := range c.Checks {
-		version = max(version, sharedCheckVersion(c.Checks[i].Definition))
-	}
-	return version
-}
-
-// sharedCheckVersion returns the protocol version that a server needs to run a check of a shared
-// node. d may be nil.
-func sharedCheckVersion(d *shared.Definition) int {
-	if d != nil && (len(d.ExpectStatus) > 0 || d.ExpectBody != "") {
-		return expectVersion
-	}
-	return SharedVersion
+// hasExpectations reports whether c defines a check with ExpectStatus or ExpectBody.
+func hasExpectations(c *shared.Register) bool {
+	return slices.ContainsFunc(c.Checks, func(check shared.NewCheck) bool {
+		d := check.Definition
+		return d != nil && (len(d.ExpectStatus) > 0 || d.ExpectBody != "")
+	})
 }
 
 var sharedTable = table[shared.Table, *shared.Txn]{
@@ -43,8 +33,7 @@ var sharedDomain = domain{
 		row[shared.Node]{kind: 60, since: SharedVersion, name: "SharedNode"},
 		row[shared.Check]{
 			kind: 61, since: SharedVersion, name: "SharedCheck",
-			fieldsSince: func(r *shared.Check) int { return sharedCheckVersion(&r.Definition) },
-			indexes:     func(r *shared.Check) int { return indexEntries(1, len(r.Node)+len(r.ID)) },
+			indexes: func(r *shared.Check) int { return indexEntries(1, len(r.Node)+len(r.ID)) },
 		},
 		row[shared.Replacement]{kind: 62, since: SharedVersion, name: "SharedReplacement"},
 		row[shared.Receipt]{kind: 63, since: SharedVersion, name: "SharedReceipt"},
@@ -54,8 +43,8 @@ var sharedDomain = domain{
 			kind: 60, since: SharedVersion, serversOnly: true, metric: "catalog.register", applyMetric: "fsm.register",
 			rate:       func(c *shared.Register) RateShare { return registrationShare(c.Service) },
 			namedPorts: func(c *shared.Register) bool { return hasPorts(c.Service) },
-			admit:      (*View).admitShared, fieldsSince: sharedRegisterVersion,
-			apply: func(tx *Txn, c *shared.Register) Result { return outcome(tx.registerShared(c)) },
+			admit:      (*View).admitShared,
+			apply:      func(tx *Txn, c *shared.Register) Result { return outcome(tx.registerShared(c)) },
 		},
 		command[shared.Deregister]{
 			kind: 61, since: SharedVersion, serversOnly: true, grows: never[shared.Deregister], metric: "catalog.deregister", applyMetric: "fsm.deregister",
@@ -77,10 +66,9 @@ var sharedDomain = domain{
 		},
 		command[shared.Move]{
 			kind: 64, since: SharedVersion, serversOnly: true,
-			namedPorts:  func(c *shared.Move) bool { return hasPorts(c.Register.Service) },
-			admit:       (*View).admitMove,
-			fieldsSince: func(c *shared.Move) int { return sharedRegisterVersion(&c.Register) },
-			apply:       func(tx *Txn, c *shared.Move) Result { return outcome(tx.moveShared(c)) },
+			namedPorts: func(c *shared.Move) bool { return hasPorts(c.Register.Service) },
+			admit:      (*View).admitMove,
+			apply:      func(tx *Txn, c *shared.Move) Result { return outcome(tx.moveShared(c)) },
 		},
 		command[shared.DropReceipt]{
 			kind: 65, since: SharedVersion, serversOnly: true, noRateLimit: true,

@@ -28,7 +28,6 @@ var znodeDomain = domain{
 		row[znode.Session]{kind: 33, since: 6, name: "ZooKeeperSession"},
 		row[znode.Counter]{
 			kind: 34, since: 6, name: "ZooKeeperCounter", group: "Index",
-			fieldsSince: func(c *znode.Counter) int { return importVersion(c.Import) },
 		},
 	},
 	commands: []commandDecl{
@@ -71,10 +70,9 @@ var znodeDomain = domain{
 		},
 		command[znode.Import]{
 			kind: 72, since: 6,
-			fieldsSince: func(c *znode.Import) int { return importVersion(&c.State) },
-			admit:       func(_ *View, c *znode.Import) error { return c.Validate() },
-			quota:       func(c *znode.Import, q Quotas) (*int64, int64) { return &c.Quota, q.ZooKeeper },
-			apply:       func(tx *Txn, c *znode.Import) Result { return outcome(tx.Znodes().Import(c)) },
+			admit: func(_ *View, c *znode.Import) error { return c.Validate() },
+			quota: func(c *znode.Import, q Quotas) (*int64, int64) { return &c.Quota, q.ZooKeeper },
+			apply: func(tx *Txn, c *znode.Import) Result { return outcome(tx.Znodes().Import(c)) },
 		},
 	},
 	// These queries never mark a reply as missing. For a missing result, [View.Changed] would consult
@@ -130,14 +128,6 @@ func znodeIndexes(n *znode.Node) int {
 		return indexEntries(2, 2*len(n.Path))
 	}
 	return indexEntries(1, len(n.Path))
-}
-
-// importVersion returns the protocol version that an import requires. s may be nil.
-func importVersion(s *imports.State) int {
-	if s != nil && s.Root != "" {
-		return subtreeVersion
-	}
-	return StoresVersion
 }
 
 // ZnodeObserver receives every published version of the ZooKeeper tree, in order. Its methods must

@@ -124,11 +124,6 @@ func TestOnlyRecoveriesChangeTheGeneration(t *testing.T) {
 	if third := l.run(&Restore{}, begunCluster(t, 2).View()).View().Generation(); first == second || second != third {
 		t.Errorf("the generations are %v, %v after a recovery, and %v after a restore", first, second, third)
 	}
-	for cmd, want := range map[Restore]int{{}: RestoreVersion, {NewGeneration: true}: GenerationVersion, {KeepRegistrations: true}: GenerationVersion} {
-		if got, _ := Needs(nil).Of(mustEncode(t, &cmd)); got != want {
-			t.Errorf("%+v needs version %d, want %d", cmd, got, want)
-		}
-	}
 }
 
 func TestRecordSync(t *testing.T) {

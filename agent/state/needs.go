@@ -34,12 +34,6 @@ const (
 
 	// BatchVersion introduced batches of etcd writes.
 	BatchVersion = 8
-	// kubernetesVersion introduced Kubernetes bridges.
-	kubernetesVersion = 8
-	// subtreeVersion introduced imports of ZooKeeper subtrees.
-	subtreeVersion = 8
-	// zonesVersion introduced zone preference.
-	zonesVersion = 8
 
 	// recordVersion introduced [RecordProtocol].
 	recordVersion = 9
@@ -49,30 +43,19 @@ const (
 	// ClaimsVersion introduced [bridge.Claim] rows, which record the catalog name and settings of
 	// each Service that a Kubernetes bridge has found.
 	ClaimsVersion = 9
-	// percentVersion introduced traffic policy rules with percentages.
-	percentVersion = 9
 
 	// GenerationVersion introduced [mvcc.Generation], by which agents detect a loss of data, and
 	// restores that keep registrations.
 	GenerationVersion = 10
-	// SharedResetVersion introduced the field ResetIfMoved of [shared.Register].
-	SharedResetVersion = 10
-	// labelsVersion introduced traffic policies that publish weights in metadata and tags.
-	labelsVersion = 10
 	// tagVersion introduced write IDs. Servers forward the ID of a write, and store a tag derived
 	// from it in the log entry, so that a retried write can be recognized.
 	tagVersion = 10
 
-	// expectVersion introduced ExpectStatus and ExpectBody in the checks of shared nodes.
-	expectVersion = 11
 	// LineageVersion introduced restores and recoveries that record which state they started from
 	// (see [mvcc.Lineage]), and [Restore.KeepJoining].
 	LineageVersion = 11
 	// drainVersion introduced drains of nodes and instances.
 	drainVersion = 11
-
-	// forkVersion introduced recoveries that change the cluster ID.
-	forkVersion = 12
 
 	// ShortNumbersVersion introduced indexes of at most 14 digits after a restore; see
 	// [Restore.ShortNumbers].

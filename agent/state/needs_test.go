@@ -24,12 +24,10 @@ func TestMinProtocol(t *testing.T) {
 		cause   string
 	}{
 		{&kv.Entry{Key: "a"}, FirstVersion, ""},
-		{&kv.Entry{Key: "a", TTL: 1}, 4, "KV"},
 		{&acl.LastModified{Name: "tokens"}, 3, "ACLMark"},
 		{&acl.LastModified{Name: "source/01"}, 6, "ACL replication"},
 		{&health.Drain{}, 11, "Drain"},
 		{&health.TrafficPolicy{}, 6, "TrafficPolicy"},
-		{&health.TrafficPolicy{WeightMeta: "weight"}, 10, "TrafficPolicy"},
 		{&bridge.Bridge{}, 6, "Bridge"},
 	} {
 		tx := newView().begin(newRowEncoder(), 1, 1)

@@ -125,10 +125,9 @@ func TestSharedGrowth(t *testing.T) {
 	}
 }
 
-// Log entries without ResetIfMoved must keep their original effect. Entries with it require a newer
-// protocol version, so that servers of earlier releases never receive them.
+// Log entries without ResetIfMoved must keep their original effect.
 func TestSharedResetIfMoved(t *testing.T) {
-	for reset, version := range map[bool]int{false: 9, true: 10} {
+	for _, reset := range []bool{false, true} {
 		first, second := sharedWeb("web", health.Definition{TTL: time.Hour}), sharedWeb("web", health.Definition{TTL: time.Hour})
 		second.Service.Address, second.Checks[0].Row.Status, second.ResetIfMoved = "192.0.2.2", health.Critical, reset
 		v := afterCommands(t, first, second)
@@ -138,42 +137,33 @@ func TestSharedResetIfMoved(t *testing.T) {
 		if afterCommands(t, first).Grows(second) {
 			t.Errorf("ResetIfMoved = %t: full servers would refuse the new address", reset)
 		}
-		entry, _ := Encode(second, 1, mvcc.Origin{})
-		if got, err := Needs(nil).Of(entry); got != version {
-			t.Errorf("ResetIfMoved = %t needs version %d (%v), want %d", reset, got, err, version)
-		}
 	}
 }
 
 // A server of an earlier release must never run a check while ignoring its ExpectStatus or
-// ExpectBody. Such a server is sent no command with those fields, and stops if it finds one in its
-// log. It can neither join a cluster nor restore a snapshot that has such a check.
-func TestSharedExpectationsNeedTheirVersion(t *testing.T) {
+// ExpectBody. The format of the log entry stops such a server.
+func TestSharedExpectationsHaveTheirOwnFormat(t *testing.T) {
 	for _, test := range []struct {
 		definition shared.Definition
-		version    int
 		form       byte
 	}{
-		{shared.Definition{}, 9, 1},
-		{shared.Definition{ExpectStatus: []int{404}}, 11, 2},
-		{shared.Definition{ExpectBody: "UP"}, 11, 2},
+		{shared.Definition{}, 1},
+		{shared.Definition{ExpectStatus: []int{404}}, 2},
+		{shared.Definition{ExpectBody: "UP"}, 2},
 	} {
 		register := sharedWeb("web", health.Definition{})
 		register.Checks = append(register.Checks,
 			shared.NewCheck{Row: health.Check{ID: "http"}, Definition: &test.definition}, shared.NewCheck{Row: health.Check{ID: "maintenance"}})
 		for _, cmd := range []any{register, &shared.Move{Register: *register}} {
 			entry := mustEncode(t, cmd)
-			if got, err := Needs(nil).Of(entry); got != test.version || entry[1] != test.form {
-				t.Errorf("%T with %+v: got version %d (%v) and format %d, want %d and %d", cmd, test.definition, got, err, entry[1], test.version, test.form)
+			if entry[1] != test.form {
+				t.Errorf("%T with %+v has format %d, want %d", cmd, test.definition, entry[1], test.form)
 			}
-			if has := strings.Contains(string(entry), "Expect"); has != (test.version == 11) {
+			if has := strings.Contains(string(entry), "Expect"); has != (test.form == formatExpect) {
 				t.Errorf("%T with %+v is encoded as %q", cmd, test.definition, entry)
 			}
 		}
 		v := afterCommands(t, register)
-		if got, cause := v.MinProtocol(); got != test.version {
-			t.Errorf("%+v: the state needs version %d for %s, want %d", test.definition, got, cause, test.version)
-		}
 		if got := v.Shared.Check("apps", "http").Definition; !got.Equal(&test.definition) {
 			t.Errorf("stored %+v, want %+v", got, test.definition)
 		}

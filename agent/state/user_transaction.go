@@ -6,7 +6,6 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/mvcc"
-	"github.com/muster-sd/muster/kv"
 )
 
 // transact executes every operation, even after a failure, so that the outcome lists all
@@ -54,17 +53,6 @@ func validateTransaction(t *health.Transaction) error {
 		return opErrors(errs)
 	}
 	return nil
-}
-
-// transactionVersion returns the protocol version that a transaction requires. Before
-// version 4, the lock verbs always failed.
-func transactionVersion(t *health.Transaction) int {
-	for _, o := range t.Ops {
-		if o.KV != nil && (o.KV.Verb == kv.VerbLock || o.KV.Verb == kv.VerbUnlock || o.KV.Verb == kv.VerbCheckFence) {
-			return 4
-		}
-	}
-	return 1
 }
 
 // operate executes one operation of a transaction, and returns the rows for the client's response.

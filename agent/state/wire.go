@@ -22,7 +22,7 @@ const kindMaySkip byte = 0x80
 // Format numbers of a log entry or an RPC message. The body is plain msgpack in all formats.
 const (
 	formatPlain byte = 1
-	// formatExpect marks a command that defines a check with the fields of [expectVersion]. A
+	// formatExpect marks a command that defines a check with ExpectStatus or ExpectBody. A
 	// server that was rolled back to an earlier release stops at this unknown format. Otherwise it
 	// would ignore the unknown fields, and run the check without them.
 	formatExpect byte = 2
@@ -46,7 +46,7 @@ func formatOf(cmd any) byte {
 	if move, ok := cmd.(*shared.Move); ok {
 		cmd = &move.Register
 	}
-	if c, ok := cmd.(*shared.Register); ok && sharedRegisterVersion(c) >= expectVersion {
+	if c, ok := cmd.(*shared.Register); ok && hasExpectations(c) {
 		return formatExpect
 	}
 	return formatPlain

@@ -266,20 +266,20 @@ func FuzzBinding(f *testing.F) {
 
 func TestAuthMethodForms(t *testing.T) {
 	for _, c := range []struct {
-		kind, config       string
-		protocol, warnings int
+		kind, config string
+		warnings     int
 	}{
-		{"jwt", newIssuer(t).method(t, "ci").Method.Config, 3, 0},
-		{"jwt", `{"JWKSURL": "https://ci.example", "BoundAudiences": ["a"]}`, 5, 0},
-		{"jwt", `{"JWKSURL": "https://ci.example", "BoundAudiences": "a"}`, 6, 0},
-		{"jwt", `{"JWKSURL": "http://127.0.0.1:4646/keys"}`, 6, 0},
-		{"jwt", `{"OIDCDiscoveryURL": "HTTP://ci.example"}`, 6, 1},
-		{"kubernetes", `{"Host": "https://k8s.example", "ServiceAccountJWT": "x"}`, 5, 0},
-		{"kubernetes", `{"Host": "127.0.0.1:6443", "ServiceAccountJWT": "x"}`, 6, 0},
+		{"jwt", newIssuer(t).method(t, "ci").Method.Config, 0},
+		{"jwt", `{"JWKSURL": "https://ci.example", "BoundAudiences": ["a"]}`, 0},
+		{"jwt", `{"JWKSURL": "https://ci.example", "BoundAudiences": "a"}`, 0},
+		{"jwt", `{"JWKSURL": "http://127.0.0.1:4646/keys"}`, 0},
+		{"jwt", `{"OIDCDiscoveryURL": "HTTP://ci.example"}`, 1},
+		{"kubernetes", `{"Host": "https://k8s.example", "ServiceAccountJWT": "x"}`, 0},
+		{"kubernetes", `{"Host": "127.0.0.1:6443", "ServiceAccountJWT": "x"}`, 0},
 	} {
 		m := acl.AuthMethod{Name: "m", Type: c.kind, Config: c.config}
-		if err := (&acl.SetAuthMethod{Method: m}).Validate(); err != nil || m.MinProtocol() != c.protocol || len(m.Warnings()) != c.warnings {
-			t.Errorf("%s: error %v, protocol %d, warnings %q", c.config, err, m.MinProtocol(), m.Warnings())
+		if err := (&acl.SetAuthMethod{Method: m}).Validate(); err != nil || len(m.Warnings()) != c.warnings {
+			t.Errorf("%s: error %v, warnings %q", c.config, err, m.Warnings())
 		}
 	}
 }

@@ -52,12 +52,11 @@ func concat(parts []expr) expr {
 	}}
 }
 
-// parse compiles a template to a function that renders it. extended reports whether the template
-// uses any syntax beyond variables and match(N); see [Query.MinProtocol].
-func parse(text string) (render func(*scope) string, extended bool, err error) {
+// parse compiles a template to a function that renders it.
+func parse(text string) (render func(*scope) string, err error) {
 	p := parser{text: text}
 	e := p.template(false)
-	return e.eval, p.extended, p.err
+	return e.eval, p.err
 }
 
 // parser is a recursive-descent parser. After an error it is at the end of the input,
@@ -65,7 +64,6 @@ func parse(text string) (render func(*scope) string, extended bool, err error) {
 type parser struct {
 	text      string
 	at, depth int
-	extended  bool
 	err       error
 }
 
@@ -158,7 +156,6 @@ func (p *parser) operand() expr {
 		return p.template(true)
 	}
 	if digits := p.word(isDigit); digits != "" {
-		p.extended = true
 		return literal(digits)
 	}
 	return p.identifier()
@@ -178,7 +175,6 @@ func (p *parser) identifier() expr {
 	case "match":
 		return p.match()
 	case "true", "false":
-		p.extended = true
 		return condition(func(*scope) bool { return name == "true" })
 	case "":
 		p.fail(start, "expected expression but found %s", p.found())
@@ -233,12 +229,10 @@ func (p *parser) take(token string) bool {
 	return ok
 }
 
-// operator is like take, but skips white space first. If it finds the token, it sets p.extended.
+// operator is like take, but skips white space first.
 func (p *parser) operator(token string) bool {
 	p.skipSpace()
-	ok := p.take(token)
-	p.extended = p.extended || ok
-	return ok
+	return p.take(token)
 }
 
 func (p *parser) expect(token string) {

@@ -10,17 +10,14 @@ func templateQuery(service string) *Query {
 	return &Query{Name: "find", Template: Template{Type: NamePrefixMatch, Regexp: "^find-?(.*)$"}, Service: Service{Service: service}}
 }
 
-var expressionTests = []struct {
-	text, name, want string
-	protocol         int
-}{
-	{`${ match(1) }.${name.suffix}${match(9)}`, "find-db", "db.-db", 4},
-	{`$$${x} "a" \n $`, "find", `$${x} "a" \n $`, 4},
-	{`${match(1) == "" ? "web" : match(1)}`, "find", "web", 6},
-	{`${match(1) == "" ? "web" : match(1)}`, "find-db", "db", 6},
-	{`${match(1) == "a" ? "x" : match(1) != "" ? " ${match(1)}}\"" : "z"}`, "find-db", ` db}"`, 6},
-	{`${true || false && false}`, "find", "true", 6},
-	{`${!(match(1) == 2 || false) ? 0 : 1}`, "find-2", "1", 6},
+var expressionTests = []struct{ text, name, want string }{
+	{`${ match(1) }.${name.suffix}${match(9)}`, "find-db", "db.-db"},
+	{`$$${x} "a" \n $`, "find", `$${x} "a" \n $`},
+	{`${match(1) == "" ? "web" : match(1)}`, "find", "web"},
+	{`${match(1) == "" ? "web" : match(1)}`, "find-db", "db"},
+	{`${match(1) == "a" ? "x" : match(1) != "" ? " ${match(1)}}\"" : "z"}`, "find-db", ` db}"`},
+	{`${true || false && false}`, "find", "true"},
+	{`${!(match(1) == 2 || false) ? 0 : 1}`, "find-2", "1"},
 }
 
 func TestTemplateExpressions(t *testing.T) {
@@ -29,8 +26,8 @@ func TestTemplateExpressions(t *testing.T) {
 		got, err := q.render(c.name)
 		if err = errors.Join(q.Validate(), err); err != nil {
 			t.Errorf("%s: %v", c.text, err)
-		} else if got.Service.Service != c.want || q.MinProtocol() != c.protocol {
-			t.Errorf("%s: got %q and protocol %d, want %q and %d", c.text, got.Service.Service, q.MinProtocol(), c.want, c.protocol)
+		} else if got.Service.Service != c.want {
+			t.Errorf("%s: got %q, want %q", c.text, got.Service.Service, c.want)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func (q *Query) validateTemplate() error {
 		return fmt.Errorf("Bad Regexp: %w", err)
 	}
 	_, err := q.Service.rewrite(func(where, text string) (string, error) {
-		if _, _, err := parse(text); err != nil {
+		if _, err := parse(text); err != nil {
 			return "", fmt.Errorf("Bad format '%s' in Service.%s: %w", text, where, err)
 		}
 		return text, nil
@@ -53,7 +53,7 @@ func (q *Query) render(name string) (*Query, error) {
 	out := *q
 	out.Service, err = q.Service.rewrite(func(_, text string) (string, error) {
 		if strings.Contains(text, "${") {
-			render, _, err := parse(text)
+			render, err := parse(text)
 			if err != nil {
 				return "", err
 			}
@@ -132,20 +132,4 @@ func (q *Query) size() int {
 		return text, nil
 	})
 	return size
-}
-
-// MinProtocol returns the protocol version that a server needs to execute the query.
-// Before version 6, templates supported only variables and match(N).
-func (q *Query) MinProtocol() int {
-	version := 4
-	if q.Template.Type == "" {
-		return version
-	}
-	_, _ = q.Service.rewrite(func(_, text string) (string, error) { // cannot fail
-		if _, extended, _ := parse(text); extended {
-			version = 6
-		}
-		return text, nil
-	})
-	return version
 }

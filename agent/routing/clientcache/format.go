@@ -3,14 +3,12 @@ package clientcache
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"encoding/gob"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,8 +18,8 @@ import (
 )
 
 // cacheMagic is the first line of the cache file. A gob stream follows, and then the SHA-256 of
-// everything before. The first message of the stream is a savedCache with the smallest entries.
-// Each further message is one savedEntry. Release 0.16 reads only the first message.
+// everything before. The first message of the stream is a savedCache, and each further message is
+// one savedEntry. In files of release 0.17 and earlier, the first message has entries too.
 const cacheMagic = "muster discovery cache 1\n"
 
 // savedCache is the content of the cache file. Its field names, and those of the types below, are
@@ -44,8 +42,6 @@ type savedEntry struct {
 	// stored in the file, encoded as in RPCs.
 	q, value      any
 	Query, Result []byte
-	// size is the size of value in memory. Only [savedCache.write] sets and uses it.
-	size int
 
 	Datacenter, TokenHash string
 	Index                 uint64
@@ -78,26 +74,11 @@ type savedItem struct {
 	Ends       time.Time
 }
 
-// write writes the content of the cache file to w. It encodes the entries beyond maxInlineBytes one
-// at a time, so that the memory it needs does not grow with their number. It reorders s.Entries.
+// write writes the content of the cache file to w. It encodes one entry at a time, so that the
+// memory it needs does not grow with their number.
 func (s *savedCache) write(w io.Writer) error {
-	for i := range s.Entries {
-		s.Entries[i].size = state.QueryResultSize(s.Entries[i].value)
-	}
-	slices.SortFunc(s.Entries, func(a, b savedEntry) int { return cmp.Compare(a.size, b.size) })
-	first, inlineBytes := *s, 0
+	first := *s
 	first.Entries = nil
-	for _, e := range s.Entries {
-		if inlineBytes += e.size; inlineBytes > maxInlineBytes {
-			break
-		}
-		if err := e.encode(); err != nil {
-			return err
-		}
-		first.Entries = append(first.Entries, e)
-	}
-	appended := s.Entries[len(first.Entries):]
-
 	sum := sha256.New()
 	out := bufio.NewWriter(io.MultiWriter(w, sum))
 	_, _ = out.WriteString(cacheMagic) // Flush reports any error
@@ -105,7 +86,7 @@ func (s *savedCache) write(w io.Writer) error {
 	if err := encoder.Encode(first); err != nil {
 		return err
 	}
-	for _, e := range appended { // e is a copy, so its encoding is freed after each iteration
+	for _, e := range s.Entries { // e is a copy, so its encoding is freed after each iteration
 		if err := e.encode(); err != nil {
 			return err
 		}

@@ -53,39 +53,9 @@ func wantSizes(t *testing.T, saved *savedCache, sizes ...int) {
 	}
 }
 
-// Release 0.16 verifies the checksum of the whole file, and decodes only the first message.
-func TestFirstMessageHasTheSmallestResults(t *testing.T) {
-	const half = maxInlineBytes / 2
-	data, err := cacheOf(maxInlineBytes, half+1, 10, half, 20).encode()
-	if err != nil {
-		t.Fatal(err)
-	}
-	end := len(data) - sha256.Size
-	stream, ok := bytes.CutPrefix(data[:end], []byte("muster discovery cache 1\n"))
-	if !ok || sha256.Sum256(data[:end]) != [sha256.Size]byte(data[end:]) {
-		t.Fatal("the first line or the checksum is wrong")
-	}
-	first := new(savedCache)
-	if err := gob.NewDecoder(bytes.NewReader(stream)).Decode(first); err != nil {
-		t.Fatal(err)
-	}
-	for i := range first.Entries {
-		if err := first.Entries[i].decode(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	wantSizes(t, first, 10, 20, half)
-
-	all, err := decodeBytes(data)
-	if err != nil {
-		t.Fatal(err)
-	}
-	wantSizes(t, all, 10, 20, half, half+1, maxInlineBytes)
-}
-
 // Release 0.16 writes all entries in the first message, whatever their size.
 func TestLoadingOneLargeMessage(t *testing.T) {
-	old := cacheOf(2*maxInlineBytes, 10)
+	old := cacheOf(16<<20, 10)
 	for i := range old.Entries {
 		if err := old.Entries[i].encode(); err != nil {
 			t.Fatal(err)
@@ -100,7 +70,7 @@ func TestLoadingOneLargeMessage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantSizes(t, saved, 2*maxInlineBytes, 10)
+	wantSizes(t, saved, 16<<20, 10)
 }
 
 // heapMeter is a file that records the largest live heap during its reads and writes. It discards
@@ -131,7 +101,7 @@ func (m *heapMeter) ReadAt(b []byte, offset int64) (int, error) {
 
 // This test measures the heap, so it must not be parallel.
 func TestFullCacheFileNeedsLittleMemory(t *testing.T) {
-	const size, allowed = 1 << 20, 3 * maxInlineBytes
+	const size, allowed = 1 << 20, 8 << 20
 	sizes := slices.Repeat([]int{size}, maxFollowedBytes/size)
 	saved, file := cacheOf(sizes...), new(heapMeter)
 	before := liveHeap()
@@ -172,7 +142,7 @@ func (d *fullDisk) Write(b []byte) (int, error) {
 }
 
 func TestSavingReportsAFullDisk(t *testing.T) {
-	saved := cacheOf(10, maxInlineBytes)
+	saved := cacheOf(10, 1<<20)
 	data, err := saved.encode()
 	if err != nil {
 		t.Fatal(err)

@@ -41,9 +41,6 @@ const (
 	// maxCacheFileBytes is the size of the largest cache file that is loaded. A full cache needs
 	// less.
 	maxCacheFileBytes = 4 * maxFollowedBytes
-	// maxInlineBytes bounds the results in the first message of the cache file, by their total size
-	// in memory. Encoding that message takes several times as much memory.
-	maxInlineBytes = 8 << 20
 	// holdLimit is the longest time for which the cache serves instances that the servers have
 	// lost. An operator has this long to restore a snapshot before those instances leave discovery.
 	// settleTime is how long the agents of a large cluster need to sync with new servers.

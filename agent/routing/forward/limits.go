@@ -58,8 +58,7 @@ const (
 	// sweepInterval is how often such queries are removed.
 	//
 	// declinedTime is how long the agent waits before it tries again to subscribe to a query that a
-	// server has declined. The same wait applies to all queries after a server turned out not to
-	// support subscriptions.
+	// server has declined.
 	lingerTime    = 30 * time.Second
 	sweepInterval = 5 * time.Second
 	declinedTime  = time.Minute

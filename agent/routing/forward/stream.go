@@ -34,10 +34,6 @@ func (b *subscriber) run() {
 				b.mu.Lock()
 				defer b.mu.Unlock()
 				b.failure = err
-				if !served && mvcc.CodeOf(err) == mvcc.Invalid { // the server's release has no subscriptions
-					b.declineAll(time.Now().Add(declinedTime))
-					return false, err
-				}
 				if b.ctx.Err() == nil && err != errIdle && err != errMoved && mvcc.CodeOf(err) != mvcc.Unknown {
 					s.Servers.Report(id, err)
 				}
@@ -65,23 +61,16 @@ func (b *subscriber) proceed() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ctx.Err() != nil {
-		b.declineAll(time.Time{})
+		for _, m := range b.byKey {
+			b.end(m, errDeclined)
+		}
+		clear(b.byKey)
 	}
 	b.running = b.sweep()
 	if !b.running {
 		b.added, b.down = nil, false
 	}
 	return b.running
-}
-
-// declineAll ends all subscribed queries, so that their readers use ordinary blocking queries
-// instead. New readers do the same until the given time. The caller must hold b.mu.
-func (b *subscriber) declineAll(until time.Time) {
-	for _, m := range b.byKey {
-		b.end(m, errDeclined)
-	}
-	clear(b.byKey)
-	b.added, b.down, b.unsupportedUntil = nil, false, until
 }
 
 // stream runs the subscription at one server until the RPC fails or the agent ends it. It reports

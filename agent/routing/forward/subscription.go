@@ -37,9 +37,6 @@ type subscriber struct {
 	removed  []uint64
 	bytes    int
 	running  bool
-	// unsupportedUntil is the time until which no query is subscribed, because a server did not
-	// support subscriptions.
-	unsupportedUntil time.Time
 
 	// status is the metadata of the last batch of events from the server.
 	status mvcc.Meta
@@ -249,8 +246,7 @@ func (b *subscriber) member(token string, query []byte) *member {
 	if m := b.byKey[memberKey{string(query), token}]; m != nil {
 		return m
 	}
-	if len(b.byKey) >= subscription.MaxQueries || len(query)+len(token) > subscription.MaxQueryBytes ||
-		time.Now().Before(b.unsupportedUntil) || b.ctx.Err() != nil {
+	if len(b.byKey) >= subscription.MaxQueries || len(query)+len(token) > subscription.MaxQueryBytes || b.ctx.Err() != nil {
 		return nil
 	}
 	// Decode a copy of the query, because the caller's strings may be slices of a much larger URL,

@@ -16,11 +16,10 @@ type restoreReport struct {
 	UndoneTokens            []undoneToken
 	RevivedTokenCount       int
 	RevivedTokens           []undoneToken
-	// OmittedTokenCount is nil if the agent runs release 0.16 or earlier.
-	OmittedTokenCount *int
-	OmittedTokens     []undoneToken
-	KeptTokenCount    int
-	KeptTokens        []undoneToken
+	OmittedTokenCount       int
+	OmittedTokens           []undoneToken
+	KeptTokenCount          int
+	KeptTokens              []undoneToken
 }
 
 type undoneToken struct{ AccessorID, Description, Node, Service string }
@@ -72,9 +71,6 @@ func (t *restoreTransport) printReport(w io.Writer) {
 	if r == nil {
 		return
 	}
-	if t.reviveTokens && r.OmittedTokenCount == nil && r.RevivedTokenCount == 0 {
-		fmt.Fprintln(w, "Warning: the agent runs an earlier release and ignores -revive-tokens; if the servers are upgraded, restore at one of them.")
-	}
 	count := func(what string, n int) {
 		if n > 0 {
 			fmt.Fprintf(w, "%s: %d\n", what, n)
@@ -99,8 +95,8 @@ func (t *restoreTransport) printReport(w io.Writer) {
 	if r.RevivedTokenCount > 0 {
 		fmt.Fprintln(w, `A revived token is valid again. After the restore, remove those that were revoked with "muster acl token delete".`)
 	}
-	if r.OmittedTokenCount != nil && *r.OmittedTokenCount > 0 {
-		list("Deleted ACL tokens not restored", *r.OmittedTokenCount, r.OmittedTokens)
+	if r.OmittedTokenCount > 0 {
+		list("Deleted ACL tokens not restored", r.OmittedTokenCount, r.OmittedTokens)
 		fmt.Fprintln(w, "These tokens were deleted after the snapshot. To make them valid again, restore with -revive-tokens.")
 	}
 	list("Current management tokens kept", r.KeptTokenCount, r.KeptTokens)

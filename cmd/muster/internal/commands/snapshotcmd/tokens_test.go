@@ -28,14 +28,9 @@ func TestRestoreReport(t *testing.T) {
 }
 
 func TestReviveTokens(t *testing.T) {
-	for report, want := range map[string]string{
-		`{"RegistrationsKept":true,"OmittedTokenCount":0}`: "",
-		`{"RegistrationsKept":true}`:                       "ignores -revive-tokens",
-	} {
-		stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot?report=true&revive-tokens=true": {Body: report}})
-		runLine("", "snapshot", "restore", "-revive-tokens", "-http-addr="+stub.Address(), newFile(t, "x.snap", archiveOf(t, "a"))).
-			Check(t, clitest.Want{Out: "Restored snapshot\n", Err: want})
-	}
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot?report=true&revive-tokens=true": {Body: `{"RegistrationsKept":true}`}})
+	runLine("", "snapshot", "restore", "-revive-tokens", "-http-addr="+stub.Address(), newFile(t, "x.snap", archiveOf(t, "a"))).
+		Check(t, clitest.Want{Out: "Restored snapshot\n"})
 }
 
 func TestDryRun(t *testing.T) {
