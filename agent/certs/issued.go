@@ -62,10 +62,11 @@ func (i *issued) get() (*tls.Certificate, error) {
 }
 
 // presentToServer returns the auto_encrypt certificate for a handshake with a server. It signals
-// i.distrusted if the certificate's CA is not among the CAs that the server accepts.
+// i.distrusted if the certificate's CA is not among the CAs that the server accepts. A server
+// that verifies no certificates lists no CAs.
 func (i *issued) presentToServer(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	c, err := i.get()
-	if err == nil && !slices.ContainsFunc(request.AcceptableCAs, func(name []byte) bool { return bytes.Equal(name, c.Leaf.RawIssuer) }) {
+	if err == nil && len(request.AcceptableCAs) > 0 && !slices.ContainsFunc(request.AcceptableCAs, func(name []byte) bool { return bytes.Equal(name, c.Leaf.RawIssuer) }) {
 		select {
 		case i.distrusted <- struct{}{}:
 		default:

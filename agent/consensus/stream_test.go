@@ -1,9 +1,12 @@
 package consensus
 
 import (
+	"io"
 	"net"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // slowDial is a stream whose dials the test starts and finishes through channels.
@@ -36,5 +39,43 @@ func TestNoConnectionOutlivesARenewal(t *testing.T) {
 	}
 	if len(layer.open) != 0 {
 		t.Error("the connection stays open")
+	}
+}
+
+// tcpStream treats a server's ID as its address.
+type tcpStream struct{ net.Listener }
+
+func (tcpStream) Dial(id string, timeout time.Duration) (net.Conn, error) {
+	return net.DialTimeout("tcp", id, timeout)
+}
+
+func TestVoteRequestSkipsAClosedConnectionInThePool(t *testing.T) {
+	voter, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, time.Minute, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer voter.Close()
+	go func() {
+		for range 2 {
+			call := <-voter.Consumer()
+			call.Respond(&raft.RequestVoteResponse{Granted: true}, nil)
+		}
+	}()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	layer := newStreamLayer(tcpStream{listener}, "a")
+	candidate := raft.NewNetworkTransport(layer, pooledConnections, 0, io.Discard)
+	defer candidate.Close()
+	for range 2 {
+		var response raft.RequestVoteResponse
+		err := skipClosed(func() error {
+			return candidate.RequestVote("b", voter.LocalAddr(), new(raft.RequestVoteRequest), &response)
+		})
+		if err != nil || !response.Granted {
+			t.Fatalf("got %+v and %v, want a vote", response, err)
+		}
+		layer.closeOutgoing()
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -144,7 +145,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req
 	if err := t.mayCampaign(request.LeadershipTransfer); err != nil {
 		return err
 	}
-	return t.NetworkTransport.RequestVote(id, target, request, response)
+	return skipClosed(func() error { return t.NetworkTransport.RequestVote(id, target, request, response) })
 }
 
 // RequestPreVote asks a server whether it would vote for this server.
@@ -152,7 +153,17 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	if err := t.mayCampaign(false); err != nil {
 		return err
 	}
-	return t.NetworkTransport.RequestPreVote(id, target, request, response)
+	return skipClosed(func() error { return t.NetworkTransport.RequestPreVote(id, target, request, response) })
+}
+
+// skipClosed calls send until it gets a connection that this server has not closed. Raft's pool
+// keeps a connection that was closed while it was idle, and Raft does not repeat a vote request.
+func skipClosed(send func() error) error {
+	err := send()
+	for i := 0; i < pooledConnections && errors.Is(err, net.ErrClosed); i++ {
+		err = send()
+	}
+	return err
 }
 
 // mayCampaign returns an error if this server must not request votes. takesOver is true for the
@@ -272,7 +283,9 @@ func (t *transport) hasEntry(id string, term, index uint64) (uint64, error) {
 	response, err := within(t.electionTimeout, func() (raft.AppendEntriesResponse, error) {
 		var response raft.AppendEntriesResponse
 		sent := t.clock()
-		err := t.NetworkTransport.AppendEntries(raft.ServerID(id), raft.ServerAddress(id), request, &response)
+		err := skipClosed(func() error {
+			return t.NetworkTransport.AppendEntries(raft.ServerID(id), raft.ServerAddress(id), request, &response)
+		})
 		if err == nil {
 			err = t.checkFresh(raft.ServerID(id), term, response.Addr, sent)
 		}

@@ -92,12 +92,11 @@ func (t *TLSTracker[S]) Run(ctx context.Context, current func() S, logger *slog.
 			continue
 		}
 		time.AfterFunc(gracePeriod, func() {
-			log := logger.Warn // only once, because one change can affect thousands of connections
+			settings, log := current(), logger.Warn // only once, because one change can affect thousands of connections
 			for conn, c := range rejected {
-				if err := c.check(current()); err != nil {
+				if err := c.check(settings); err != nil && conn.Close() == nil {
 					log("closing a connection that the new security settings reject", "from", conn.RemoteAddr(), "reason", err)
 					log = logger.Debug
-					go conn.Close() // closing a TLS connection can wait for its peer
 				}
 			}
 		})

@@ -57,6 +57,7 @@ type renewable struct {
 	session sessionID
 	isRaft  bool
 	changes uint64 // the value of [Renewer.changes] when the connection last presented credentials
+	retried bool   // whether the last attempt to renew the connection got no answer
 }
 
 // NewRenewer returns a Renewer that dials with d. The caller must call [Renewer.Run].
@@ -94,11 +95,13 @@ func (r *Renewer) wake() {
 
 // Run renews connections until ctx is done.
 func (r *Renewer) Run(ctx context.Context) error {
+	var retry <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-r.due:
+		case <-retry:
 		}
 		changes, byServer := r.changes.Load(), map[string][]*renewable{}
 		for key := range r.conns.Range {
@@ -115,36 +118,39 @@ func (r *Renewer) Run(ctx context.Context) error {
 			})
 		}
 		servers.Wait()
+		if len(byServer) > 0 {
+			retry = time.After(renewalRetry) // the next round finds the connections that remain
+		}
 	}
 }
 
-// renew renews connections to one server. It closes a Raft connection that the server does not
-// confirm, because that server may lack the new key, and must then get no more log entries. A
-// relayed connection stays open until the server or the relay closes it.
+// renew renews connections to one server. It closes a Raft connection that the server refuses, or
+// that gets no answer twice, because that server may lack the new key, and must then get no more
+// log entries. A relayed connection stays open until the server or the relay closes it.
 func (r *Renewer) renew(ctx context.Context, conns []*renewable, changes uint64) {
 	renewed, err := r.request(ctx, conns)
 	refusal, isRefused := errors.AsType[*Refusal](err)
 	mayRetry := err != nil && (!isRefused || refusal.Status == StatusBusy)
 	for i, c := range conns {
-		switch {
-		case c.isRaft && (err != nil || renewed[i] == 0):
+		if c.isRaft && (err != nil || renewed[i] == 0) && (!mayRetry || c.retried) {
 			_ = c.Close()
-		case !mayRetry:
+		}
+		if c.retried = mayRetry; !mayRetry {
 			c.changes = changes
 		}
-	}
-	if mayRetry {
-		time.AfterFunc(renewalRetry, r.wake)
 	}
 }
 
 // request sends one request, and returns the server's response.
 func (r *Renewer) request(ctx context.Context, conns []*renewable) ([]byte, error) {
-	conn, err := r.dialer.Dial(ctx, protocolRenew, conns[0].server, 0)
+	conn, err := r.dialer.Dial(ctx, protocolRenew, conns[0].server, CallDialTimeout)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
+	if _, isTLS := sessionOf(conn); !isTLS {
+		return make([]byte, len(conns)), nil // session IDs are secret
+	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	_ = conn.SetDeadline(time.Now().Add(HandshakeTimeout))
 	request := binary.BigEndian.AppendUint16(nil, uint16(len(conns)))
@@ -159,7 +165,7 @@ func (r *Renewer) request(ctx context.Context, conns []*renewable) ([]byte, erro
 }
 
 // serveRenewal reads a request from peer, and gives peer's credentials to the connections that the
-// request names. A connection is not renewed if the new credentials would give it other privileges.
+// request names, if the credentials are valid and carry the privileges that a connection has.
 func (m *Mux) serveRenewal(conn net.Conn, peer caller, security Security) {
 	var count uint16
 	if binary.Read(conn, binary.BigEndian, &count) != nil || count > maxRenewals {

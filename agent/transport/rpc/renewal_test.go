@@ -86,6 +86,12 @@ func TestRenewal(t *testing.T) {
 				relayed.session[0]++
 			}
 			r.renew(t.Context(), []*renewable{raft, relayed}, 1)
+			if c.retriesTheRelay {
+				if _, isOpen := r.conns.Load(raft); !isOpen {
+					t.Error("one attempt without an answer has closed the Raft connection")
+				}
+				r.renew(t.Context(), []*renewable{raft, relayed}, 1)
+			}
 			if _, isOpen := r.conns.Load(raft); isOpen != c.survives {
 				t.Errorf("the Raft connection is open: %t", isOpen)
 			}
