@@ -93,8 +93,6 @@ type Report struct {
 	// Missed holds the services and tags for which the agent's clients may recently have found no
 	// instance.
 	Missed missAges `json:",omitempty"`
-	// MissedTags is always set, because Missed also covers lookups of tags.
-	MissedTags bool `json:",omitempty"`
 	// OnlyPassing and Removals are set only in the periodic reports that agents send without a
 	// survey. OnlyPassing is a client agent's dns_config.only_passing. Removals is a
 	// server's list of the services and tags that have lost their last instance.

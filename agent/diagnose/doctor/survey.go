@@ -164,7 +164,7 @@ func (s *Surveyor) report(ctx context.Context) Report {
 	s.mu.Unlock()
 	if !running {
 		p.Report = s.Report(ctx)
-		p.Missed, p.MissedTags = s.missed(), true
+		p.Missed = s.missed()
 		// Ignore the caller's cancellation. Other callers share this report, in which a canceled
 		// probe would look like a fault.
 		s.Prober.Probe(context.WithoutCancel(ctx), &p.Report)
