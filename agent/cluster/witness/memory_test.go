@@ -70,7 +70,8 @@ func TestJudge(t *testing.T) {
 		"a backup on two former hosts":  {statement: with(outdated, func(s *Statement) { s.Voters = hosts(1, 2, 6) }), joinList: both},
 		"a copy on one former host":     {statement: with(outdated, func(s *Statement) { s.Voters = hosts(1, 5, 6) }), joinList: both, want: OutdatedCopy},
 		"retry_join names only the new": {statement: outdated, joinList: hosts(4)},
-		"retry_join names a balancer":   {statement: outdated, joinList: hosts(9)},
+		"retry_join names a balancer":   {statement: outdated, joinList: hosts(9), want: OutdatedCopy},
+		"retry_join names one of three": {statement: outdated, joinList: hosts(1), want: OutdatedCopy},
 		"retry_join names one former":   {statement: outdated, joinList: hosts(1, 4)},
 		"retry_join names two former":   {statement: outdated, joinList: hosts(1, 2, 4), want: OutdatedCopy},
 		"a recent join":                 {statement: with(outdated, func(s *Statement) { s.Joined = after }), joinList: both},
@@ -97,6 +98,7 @@ func TestJudge(t *testing.T) {
 		"a rehearsal in the last second":    {statement: with(rehearsal, func(s *Statement) { s.RecoveredAt = noon.Add(time.Second / 2) }), want: Rehearsal},
 		"a recovery and a clock step":       {statement: with(rehearsal, func(s *Statement) { s.RecoveredAt = noon.Add(after) })},
 		"a prepared move behind a balancer": {statement: rehearsal, joinList: hosts(9)},
+		"a rehearsal beside one former":     {statement: rehearsal, joinList: hosts(1), want: Rehearsal},
 		"a rehearsal beside the former":     {statement: rehearsal, joinList: former, want: Rehearsal},
 		"a prepared move to new servers":    {statement: rehearsal, joinList: hosts(4)},
 	} {
