@@ -228,6 +228,7 @@ func TestPortThatClosesAfterEachClient(t *testing.T) {
 		"a pause that never ends":           {true, []step{{5, "close"}, {5.1, "down close"}}, ", 15.1 critical"},
 		"a run that has left the port open": {true, []step{{5, "close"}, {6, "close"}, {6.1, "down close"}}, ", 6.1 critical"},
 		"another client":                    {true, []step{{7, "down close"}, {8, "up open"}, {8.1, "down close"}, {9, "up open"}}, ", 7 critical, 8 passing"},
+		"an early client":                   {false, []step{{5, "down close"}, {6, "up open"}, {6.1, "down close"}, {7, "up open"}}, ", 5 critical, 6 passing"},
 		"a crash loop": {false, []step{{3, "down close"}, {4, "up open"}, {4.1, "down close"}, {5, "up open"}, {5.1, "down close"}},
 			", 3 critical, 4 passing, 4.1 critical, 5 passing, 5.1 critical"},
 	} {
