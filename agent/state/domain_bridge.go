@@ -17,9 +17,7 @@ func (tx *Txn) bridges() *bridge.Txn { return tx.open(bridgeTable).(*bridge.Txn)
 var bridgeDomain = domain{
 	table: bridgeTable,
 	rows: []rowDecl{
-		row[bridge.Bridge]{
-			kind: 55, since: 6, name: "Bridge",
-		},
+		row[bridge.Bridge]{kind: 55, since: 6, name: "Bridge"},
 		row[bridge.Claim]{kind: 56, since: ClaimsVersion, name: "BridgeClaim"},
 	},
 	commands: []commandDecl{

@@ -26,9 +26,7 @@ var znodeDomain = domain{
 	rows: []rowDecl{
 		row[znode.Node]{kind: 32, since: 6, name: "Znode", indexes: znodeIndexes},
 		row[znode.Session]{kind: 33, since: 6, name: "ZooKeeperSession"},
-		row[znode.Counter]{
-			kind: 34, since: 6, name: "ZooKeeperCounter", group: "Index",
-		},
+		row[znode.Counter]{kind: 34, since: 6, name: "ZooKeeperCounter", group: "Index"},
 	},
 	commands: []commandDecl{
 		command[znode.Write]{

@@ -21,7 +21,6 @@ const FirstVersion = 2
 // The protocol versions that introduced features, oldest first. Not every feature has a constant:
 // if only the declaration of a command or row needs the version, it states the number directly.
 const (
-
 	// StoresVersion introduced the etcd and ZooKeeper stores.
 	StoresVersion = 6
 	// TrafficVersion introduced traffic policies.

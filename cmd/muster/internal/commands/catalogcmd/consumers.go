@@ -122,7 +122,8 @@ func (r *consumersRunner) Run(streams cli.Streams, args []string) error {
 	if result.Redacted {
 		fmt.Fprintln(streams.Err, "ACLs hide some results: the token needs service:write to list the consumers.")
 	}
-	warnOfConsumers(streams.Err, result, false)
+	warnOfPassingFalse(streams.Err, result)
+	warnOfConsumers(streams.Err, result)
 	if err == nil && r.wait > 0 && !result.Confirmed {
 		return cli.ExitStatus(exitUnconfirmed)
 	}

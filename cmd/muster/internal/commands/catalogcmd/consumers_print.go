@@ -169,10 +169,8 @@ func waitResult(result *client.Consumers, subject string, took time.Duration) st
 }
 
 // warnOfConsumers prints a warning, with the remedy, for each kind of consumer that would keep
-// using unavailable instances. If afterDrain is true, it warns of passing=false only if a consumer
-// gets the drained instance. That happens at an agent of release 0.16 or earlier.
-func warnOfConsumers(stderr io.Writer, result *client.Consumers, afterDrain bool) {
-	warnOfPassingFalse(stderr, result, afterDrain)
+// using drained instances.
+func warnOfConsumers(stderr io.Writer, result *client.Consumers) {
 	if slices.ContainsFunc(result.Consumers, func(c client.Consumer) bool { return c.State == string(consumer.IgnoresHealth) && !c.PassingFalse }) {
 		fmt.Fprintf(stderr, "Warning: clients that read /v1/catalog/service/%s still get drained and failing instances. Unless they also read the checks, "+
 			"they should use /v1/health/service/%[1]s?passing.\n", cli.Printable(result.Service))
@@ -183,12 +181,11 @@ func warnOfConsumers(stderr io.Writer, result *client.Consumers, afterDrain bool
 }
 
 // warnOfPassingFalse prints a warning that names the consumers that send passing=false, and
-// therefore also get failing instances. If onlyAffected is true, it names only the consumers that
-// get an unavailable instance now.
-func warnOfPassingFalse(stderr io.Writer, result *client.Consumers, onlyAffected bool) {
+// therefore also get failing instances.
+func warnOfPassingFalse(stderr io.Writer, result *client.Consumers) {
 	var names []string
 	for _, c := range result.Consumers {
-		if c.PassingFalse && (!onlyAffected || c.State == string(consumer.IgnoresHealth)) {
+		if c.PassingFalse {
 			names = append(names, cmp.Or(c.Program, "a client")+" on "+cmp.Or(c.Node, hiddenName))
 		}
 	}

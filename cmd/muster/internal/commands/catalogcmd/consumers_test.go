@@ -72,7 +72,7 @@ func TestConsumersOfALargeFleet(t *testing.T) {
 	}
 	var short, long strings.Builder
 	(&consumerPrinter{out: &short}).print(result)
-	warnOfConsumers(&short, result, false)
+	warnOfPassingFalse(&short, result)
 	for _, want := range []string{
 		"More consumers: 480 behind, 500 idle.", "Unknown: clients of host-0, host-1, host-2 and 997 more: it has failed.",
 		"Not waited for: clients of 995 more agents.", "muster consumers -all web", "query-passing=true",

@@ -161,7 +161,7 @@ func (r *drainRunner) Run(streams cli.Streams, args []string) error {
 	}
 	for _, w := range waits {
 		if w.err == nil {
-			warnOfConsumers(streams.Err, w.result, true)
+			warnOfConsumers(streams.Err, w.result)
 		}
 	}
 	return cmp.Or(err, waitOutcome(streams.Err, waits, r.idle))

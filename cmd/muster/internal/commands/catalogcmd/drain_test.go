@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/api/client"
 )
 
 func TestDrain(t *testing.T) {
@@ -191,15 +190,5 @@ func TestDrainOfABridgeWarns(t *testing.T) {
 	r.Define(flags)
 	if err := flags.Parse([]string{"-http-addr=" + a.HTTP}); err != nil || r.isBridge("bridge-host") || r.isBridge("host") {
 		t.Error("an ordinary node counts as a bridge", err)
-	}
-}
-
-func TestDrainWarnsOnlyOfAffectedCallers(t *testing.T) {
-	for state, want := range map[string]bool{"current": false, "ignores-health": true} {
-		var out strings.Builder
-		warnOfConsumers(&out, &client.Consumers{Consumers: []client.Consumer{{State: state, PassingFalse: true}}}, true)
-		if (out.Len() > 0) != want {
-			t.Errorf("%s: got %q", state, &out)
-		}
 	}
 }
