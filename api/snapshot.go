@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -93,10 +94,13 @@ func restoreSnapshot(c *call) (any, error) {
 		return nil, err
 	}
 	report, err := c.h.Snapshots.Restore(c.r.Context(), c.operation(), in, options)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, in.explain(err)
-	case c.enabled("report"):
+	}
+	if n := report.OmittedTokenCount; n > 0 {
+		c.w.Header().Add(warningHeader, fmt.Sprintf("ACL tokens that were deleted after the snapshot and not restored: %d. To restore them, use ?revive-tokens", n))
+	}
+	if c.enabled("report") {
 		return report, nil
 	}
 	return octets{}, nil

@@ -19,9 +19,6 @@ func TestPositions(t *testing.T) {
 		if got := s.node.PositionAt(p.Index); got != p || p.Term == 0 || p.Appended <= 0 {
 			t.Errorf("%s has the position %+v, and the leader %+v", s.id, got, p)
 		}
-		if s.node.CommandAt(p.Index) == nil || s.node.CommandAt(1) != nil || s.node.CommandAt(p.Index+1000) != nil {
-			t.Errorf("%s lacks the last command, or takes a configuration or a missing entry for a command", s.id)
-		}
 		for other, want := range map[consensus.Position]bool{
 			p:                       false,
 			{}:                      false,

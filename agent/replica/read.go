@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/limit/memory"
@@ -35,10 +36,10 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if mvcc.CodeOf(err) == mvcc.Denied {
 		meta.Generation, meta.Lineage = s.Machine.Describe(s.Machine.View())
 		_, meta.KnownLeader = s.Node.Leader()
-		// This server has seen the token's deletion, so the denial is certainly a revocation. Omit
+		// The state records the token's deletion, so the denial is certainly a revocation. Omit
 		// the generation, which identifies the servers' last loss of data. Client agents of every
 		// release treat a denial without a generation as a revocation.
-		if s.Machine.TokenDeleted(o.Token) {
+		if s.Machine.View().ACL.Deletion(acl.Secret(o.Token)) != nil {
 			meta.Generation, meta.Lineage = mvcc.Generation{}, mvcc.Lineage{}
 		}
 	}

@@ -74,7 +74,7 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 			}
 			continue
 		}
-		if _, ok := cmd.(*RecordProtocol); (ok || needsProtocol13(l.Data)) && b.view.Protocol() < tagVersion {
+		if _, ok := cmd.(*RecordProtocol); (ok || formatVersion(l.Data) > 0) && b.view.Protocol() < tagVersion {
 			m.recent.reset(l.Index) // earlier entries may lack their write tags
 		}
 		m.spill(cmd)
@@ -136,17 +136,14 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 		defer m.Measure(cmd, time.Now())
 	}
 	spec := schema.commands.byKind[e.Kind]
-	version := int64(spec.need.Version)
-	if needsProtocol13(l.Data) {
-		version = protocol13
-	}
-	if version > m.logVersion.Load() {
+	format := formatVersion(l.Data)
+	if version := int64(max(spec.need.Version, format)); version > m.logVersion.Load() {
 		m.logVersion.Store(version)
 	}
 	// An entry that raises the state's protocol version must not share a transaction with later
 	// entries. They read the version from the view on which their transaction is based, and would
 	// miss the change.
-	raisesProtocol := version == protocol13 && b.view.Protocol() < protocol13
+	raisesProtocol := format > 0 && format > b.view.Protocol()
 	shared := l.Index <= m.shareThrough && spec.sharesTxn && !raisesProtocol
 	if b.open != nil && !(shared && b.open.canAdvance()) {
 		b.close()
@@ -162,6 +159,9 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 	lastIndex, lastAt, lastSum := tx.index, tx.at, tx.sum()
 	tx.advance(index, e.At)
 	tx.origin = e.Origin
+	if !spec.sharesTxn {
+		tx.version = max(format, b.view.Protocol())
+	}
 	result := spec.execute(tx, cmd)
 	result.Index = index
 	if result.Refused() || tx.discarded {
@@ -172,10 +172,12 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 		return result
 	}
 	if raisesProtocol {
-		tx.recordProtocol(protocol13)
+		tx.recordProtocol(format)
+	}
+	if tx.version >= DeletionsVersion {
+		tx.recordDeletions()
 	}
 	m.hashes.add(l.Index, tx.sum())
-	m.deleted.note(tx)
 	if shared {
 		tx.journal.Forget()
 		b.open, b.shared = tx, append(b.shared, l)

@@ -40,6 +40,10 @@ var aclDomain = domain{
 		row[acl.LastModified]{kind: 83, since: 3, name: "ACLMark", group: "Index"},
 		row[acl.AuthMethod]{kind: 84, since: 3, name: "ACLAuthMethod"},
 		row[acl.BindingRule]{kind: 85, since: 3, name: "ACLBindingRule"},
+		row[acl.DeletedToken]{
+			kind: 86, since: DeletionsVersion, name: "ACLDeletedToken",
+			indexes: func(*acl.DeletedToken) int { return indexEntries(2, 2*sha256.Size) },
+		},
 	},
 	commands: []commandDecl{
 		command[acl.Install]{
@@ -102,7 +106,8 @@ var aclDomain = domain{
 		command[acl.SetBindingRule]{
 			kind: 91, since: 3, applyMetric: "fsm.acl.bindingrule",
 			validate: (*acl.SetBindingRule).Validate,
-			apply:    func(tx *Txn, c *acl.SetBindingRule) Result { return aclResult(tx.ACL().SetBindingRule(c)) },
+			admit:    func(v *View, c *acl.SetBindingRule) error { return v.ACL.CheckBindingRule(&c.Rule) },
+			apply:    (*Txn).setBindingRule,
 		},
 		command[acl.DeleteBindingRule]{
 			kind: 92, since: 3, applyMetric: "fsm.acl.bindingrule",
@@ -229,6 +234,27 @@ func (v *View) aclCluster() string {
 	}
 	id := v.Cluster()
 	return hex.EncodeToString(id[:])
+}
+
+func (tx *Txn) setBindingRule(c *acl.SetBindingRule) Result {
+	if tx.version < DeletionsVersion { // the leaders of earlier releases did not check the rule
+		if err := tx.base.ACL.CheckBindingRule(&c.Rule); err != nil {
+			return outcome(err)
+		}
+	}
+	return aclResult(tx.ACL().SetBindingRule(c))
+}
+
+// prefersProtocol14 reports whether a command has a better effect under protocol 14: it records the
+// deletion of tokens, or stores a binding rule without parsing its selector.
+func prefersProtocol14(cmd any) bool {
+	switch c := cmd.(type) {
+	case *acl.DeleteToken, *acl.Logout, *acl.DeleteAuthMethod, *acl.SetBindingRule:
+		return true
+	case *acl.Replicate:
+		return len(c.Import.DeleteTokens) > 0
+	}
+	return false
 }
 
 // aclResult returns the result of a command that wrote an ACL object.

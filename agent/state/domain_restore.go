@@ -52,7 +52,7 @@ var restoreDomain = domain{
 			}),
 		},
 		command[Restore]{
-			kind: kindRestore, since: RestoreVersion, apply: notLogged[Restore],
+			kind: kindRestore, since: RestoreVersion, ignoresAbsent: true, apply: notLogged[Restore],
 			namedPorts: func(c *Restore) bool { return c.NamedPorts },
 		},
 		command[RaiseIndex]{kind: 25, since: RestoreVersion, ignoresAbsent: true, apply: notLogged[RaiseIndex]},
@@ -122,6 +122,10 @@ type Restore struct {
 	// NamedPorts must be set if the snapshot has instances with named ports. A server that was rolled
 	// back then stops at this entry, instead of failing to load the snapshot and diverging.
 	NamedPorts bool `codec:"NamedPorts,omitempty"`
+	// KeepPolicies keeps the current traffic policies, as KeepRegistrations keeps the drains.
+	KeepPolicies bool `codec:"KeepPolicies,omitempty"`
+	// ReviveTokens restores the snapshot's ACL tokens even if they have an [acl.DeletedToken] row.
+	ReviveTokens bool `codec:"ReviveTokens,omitempty"`
 }
 
 // RaiseIndex is the command that raises the index of the state, and therefore of every response, to

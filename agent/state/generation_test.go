@@ -191,7 +191,7 @@ func TestRestoreKeepsRegistrations(t *testing.T) {
 				got += strings.TrimSuffix(e.Node.Name+"/"+e.Service.ID+":"+string(e.Worst()), ":passing") + " "
 				checks += len(e.Checks)
 			}
-			if got += fmt.Sprint(counts); got != c.want {
+			if got += fmt.Sprintf("{%d %d %d}", counts.Instances, counts.Critical, counts.Omitted); got != c.want {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 			if n := v.Shared.Node("apps", nil); n != nil && (n.Instances != len(entries) || n.Checks != checks) {

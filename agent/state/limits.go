@@ -14,8 +14,6 @@ const (
 	// shutdown period of 30 seconds. It is shorter than check.MinDeregisterAfter, with a margin for
 	// a late sync.
 	stopPeriod = 45 * time.Second
-	// maxDeletedTokens is how many deleted tokens a server remembers, at eight bytes each.
-	maxDeletedTokens = 4096
 	// maxRepeatedBytes is how far a transaction's or change stream's response may exceed
 	// twice the size of its distinct rows.
 	maxRepeatedBytes = 8 << 20

@@ -2,7 +2,6 @@ package state
 
 import (
 	"errors"
-	"hash/maphash"
 	"io"
 	"os"
 	"sync"
@@ -48,7 +47,6 @@ type Machine struct {
 	sighting atomic.Pointer[clusterSighting]
 	history  History
 	recent   recentResults
-	deleted  deletedTokens
 	// logVersion is the highest protocol version of the commands applied since the start.
 	logVersion atomic.Int64
 
@@ -68,7 +66,7 @@ var _ raft.BatchingFSM = (*Machine)(nil)
 
 // NewMachine returns a machine that has applied nothing yet.
 func NewMachine() *Machine {
-	m := &Machine{rows: newRowEncoder(), body: newReplayer(), hashes: hashRing{limit: maxHashes}, deleted: deletedTokens{seed: maphash.MakeSeed()}}
+	m := &Machine{rows: newRowEncoder(), body: newReplayer(), hashes: hashRing{limit: maxHashes}}
 	v := newView()
 	v.derived = new(derived)
 	v.history = &m.history

@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"fmt"
 	"runtime"
 	"strings"
@@ -90,6 +91,10 @@ var generatedRows = map[string]func(rowShape) any{
 	},
 	"ACLAuthMethod":  func(s rowShape) any { return &acl.AuthMethod{Name: s.id, Description: s.text} },
 	"ACLBindingRule": func(s rowShape) any { return &acl.BindingRule{ID: s.id, Description: s.text} },
+	"ACLDeletedToken": func(s rowShape) any {
+		digest := sha256.Sum256([]byte(s.id))
+		return &acl.DeletedToken{Digest: digest[:]}
+	},
 	"Session": func(s rowShape) any {
 		return &session.Session{ID: s.id, Node: "node", Name: s.text, NodeChecks: s.list}
 	},

@@ -4,7 +4,7 @@ import "fmt"
 
 // ProtocolVersion is the newest protocol version that this release supports. It increases with each
 // release that adds a command, or adds a field that changes a command's effect.
-const ProtocolVersion = 13
+const ProtocolVersion = 14
 
 // BaseVersion is the protocol version that the leader records as soon as all servers support it,
 // and that a recovery records. A newer version is recorded only by the first log entry that needs
@@ -61,6 +61,10 @@ const (
 	ShortNumbersVersion = 13
 	// portsVersion introduced named ports.
 	portsVersion = 13
+
+	// DeletionsVersion introduced [acl.DeletedToken] rows, restores that keep traffic policies, and
+	// binding rules that only the leader checks.
+	DeletionsVersion = 14
 )
 
 // Need is the minimum protocol version of a kind of command or row.
@@ -82,8 +86,8 @@ func (n Needs) Of(entry []byte) (int, error) {
 	if len(entry) == 0 {
 		return 0, fmt.Errorf("the log entry is empty")
 	}
-	if needsProtocol13(entry) {
-		return protocol13, nil
+	if version := formatVersion(entry); version > 0 {
+		return version, nil
 	}
 	need := n[entry[0]]
 	if spec := schema.commands.byKind[entry[0]]; n == nil && spec != nil {

@@ -61,6 +61,9 @@ func (tx *Txn) fork(b basis, now time.Time) {
 	if tx.base.HasNamedPorts() { // a snapshot file does not record its protocol version
 		protocol = portsVersion
 	}
+	if tx.base.ACL.HasDeletions() {
+		protocol = DeletionsVersion
+	}
 	tx.recordProtocol(protocol)
 	tx.restore().basis.Set("", &b)
 	tx.Facts().Set(factCluster, &Fact{Name: factCluster, Value: id[:]})

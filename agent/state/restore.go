@@ -82,15 +82,17 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	tx.dropParts()
 	tx.restore().basis.Set("", &b)
 	tx.Facts().Delete(factRecovered)
-	protocol := v.Protocol()
-	if formatOf(c) == formatProtocol13 {
-		protocol = max(protocol, protocol13)
+	tx.recordProtocol(max(v.Protocol(), int(versionOfFormat[formatOf(c)])))
+	if err := tx.keepDeletions(v, c.ReviveTokens); err != nil {
+		return nil, err
 	}
-	tx.recordProtocol(protocol)
 	tx.keepCA(v)
 	tx.inheritDelays(v)
 	if c.KeepRegistrations {
-		tx.keepRegistrations(v, source.Cluster(), c.KeepJoining)
+		tx.keeper(v, source.Cluster()).keepRegistrations(c.KeepJoining)
+	}
+	if c.KeepPolicies {
+		tx.keeper(v, source.Cluster()).keepPolicies()
 	}
 	if c.Etcd || v.Etcd.InUse() || source.Etcd.InUse() {
 		tx.Etcd().ContinueAt(int64(next(uint64(max(v.Etcd.Revision(), source.Etcd.Revision())), at)))

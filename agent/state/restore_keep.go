@@ -21,15 +21,22 @@ type KeptRegistrations struct {
 	// taken. Critical counts those that are restored with critical checks, and Omitted those that
 	// are not restored.
 	Critical, Omitted int
+	// Policies lists the services whose current traffic policy stays. OmittedPolicies lists those whose
+	// policy was deleted after the snapshot. ChangesPolicies is set if the result's policies differ
+	// from the snapshot's.
+	Policies, OmittedPolicies []string
+	ChangesPolicies           bool
 }
 
-// Keeping previews a restore with [Restore.KeepRegistrations]. It returns the snapshot v, merged
+// Keeping previews a restore with KeepRegistrations and KeepPolicies. It returns the snapshot v, merged
 // with the registrations that the restore would keep from the state current. The leader uses the
 // preview to check that the result fits in memory, and to report what was kept.
 func (v *View) Keeping(current *View) (*View, KeptRegistrations) {
 	tx := v.begin(newRowEncoder(), max(v.Index, current.Index)+1, current.At)
-	kept := tx.keepRegistrations(current, v.Cluster(), true)
-	return tx.commit(), kept
+	k := tx.keeper(current, v.Cluster())
+	k.keepRegistrations(true)
+	k.keepPolicies()
+	return tx.commit(), k.count
 }
 
 // registrationKeeper copies registrations from the current state into a transaction on a restored
@@ -43,8 +50,12 @@ type registrationKeeper struct {
 	count                      KeptRegistrations
 }
 
-func (tx *Txn) keepRegistrations(current *View, source ClusterID, joining bool) KeptRegistrations {
-	k := &registrationKeeper{Txn: tx, current: current, sameCluster: source == current.Cluster(), ofPredecessor: hex.EncodeToString(source[:]) == current.Predecessor()}
+func (tx *Txn) keeper(current *View, source ClusterID) *registrationKeeper {
+	return &registrationKeeper{Txn: tx, current: current, sameCluster: source == current.Cluster(), ofPredecessor: hex.EncodeToString(source[:]) == current.Predecessor()}
+}
+
+func (k *registrationKeeper) keepRegistrations(joining bool) {
+	tx, current := k.Txn, k.current
 	nodes, _ := current.Catalog.Nodes(&catalog.Nodes{}, nil)
 	for _, n := range nodes {
 		if current.hasAgent(n.Name) || current.Shared.Has(n.Name) || (joining && isWrittenByAgent(n)) {
@@ -64,7 +75,6 @@ func (tx *Txn) keepRegistrations(current *View, source ClusterID, joining bool) 
 			k.omitNode(n.Name)
 		}
 	}
-	return k.count
 }
 
 // isWrittenByAgent reports whether a node has an ID and the "consul-version" metadata, which every
@@ -201,6 +211,30 @@ func (k *registrationKeeper) keepDrains() {
 	current, _ := k.current.Health.Drains(k.current.Catalog, nil)
 	for _, s := range current {
 		k.drainStored(*s.Drain)
+	}
+}
+
+// keepPolicies copies the current traffic policies into the snapshot, and removes the snapshot's
+// policies that have been deleted since. Otherwise a restore could send traffic to a standby, or
+// select an instance that no longer exists.
+func (k *registrationKeeper) keepPolicies() {
+	replace := func(service string, next *health.TrafficPolicy) {
+		if _, changed := k.Health().ReplaceTrafficPolicy(service, next, nil); changed {
+			k.count.ChangesPolicies = true
+		}
+	}
+	old, _ := k.base.Health.TrafficPolicies(nil)
+	for _, p := range old {
+		// A policy above the current index was lost, for example with the servers' disks.
+		if now, _ := k.current.Health.TrafficPolicy(p.Service, nil); now == nil && p.CreateIndex <= k.current.Index && k.descendsFrom(p.CreateIndex) {
+			replace(p.Service, nil)
+			k.count.OmittedPolicies = append(k.count.OmittedPolicies, p.Service)
+		}
+	}
+	current, _ := k.current.Health.TrafficPolicies(nil)
+	for _, p := range current {
+		replace(p.Service, p)
+		k.count.Policies = append(k.count.Policies, p.Service)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,6 +29,8 @@ type logged struct {
 	t   *testing.T
 	at  int64
 	log []*raft.Log
+	// upgrades makes do use the format of [Upgraded].
+	upgrades bool
 }
 
 func newLogged(t *testing.T, at int64) *logged { return &logged{Machine: NewMachine(), t: t, at: at} }
@@ -37,6 +40,9 @@ func (l *logged) do(cmd any) Result {
 	data, err := Encode(cmd, l.at, mvcc.Origin{})
 	if err != nil {
 		l.t.Fatal(err)
+	}
+	if l.upgrades {
+		data = Upgraded(data, cmd)
 	}
 	l.log = append(l.log, &raft.Log{Index: uint64(len(l.log) + 1), Data: data})
 	return l.Apply(l.log[len(l.log)-1]).(Result)
@@ -248,4 +254,44 @@ func TestReplayRollsBackRefusedCommands(t *testing.T) {
 		}
 	}
 	l.checkRestarts()
+}
+
+func TestRestoreKeepsTrafficPolicies(t *testing.T) {
+	set := func(service string, percent int) *health.SetTrafficPolicy {
+		return &health.SetTrafficPolicy{Policy: health.TrafficPolicy{Service: service, MinHealthyPercent: percent}}
+	}
+	before := []any{set("changed", 1), set("deleted", 1), set("same", 1)}
+	after := []any{set("changed", 2), &health.DeleteTrafficPolicy{Service: "deleted"}, set("new", 2)}
+	for name, c := range map[string]struct {
+		cluster          byte // of the snapshot
+		saved, current   []any
+		keep             bool
+		want, wantReport string
+	}{
+		"kept":            {1, before, slices.Concat(before, after), true, "changed=2 new=2 same=1", "[changed new same] [deleted] true"},
+		"discarded":       {1, before, slices.Concat(before, after), false, "changed=1 deleted=1 same=1", "[changed new same] [deleted] true"},
+		"unchanged":       {1, before, before, true, "changed=1 deleted=1 same=1", "[changed deleted same] [] false"},
+		"another cluster": {2, before, slices.Concat(before, after), true, "changed=2 deleted=1 new=2 same=1", "[changed new same] [] true"},
+		"lost with disks": {1, before, before[:1], true, "changed=1 deleted=1 same=1", "[changed] [] false"},
+		"the last write":  {1, before[:1], []any{before[0], &health.DeleteTrafficPolicy{Service: "changed"}}, true, "", "[] [changed] true"},
+	} {
+		saved, l := begunCluster(t, c.cluster).run(c.saved...).View().Portable(), begunCluster(t, 1).run(c.current...)
+		if _, kept := saved.Keeping(l.View()); fmt.Sprint(kept.Policies, kept.OmittedPolicies, kept.ChangesPolicies) != c.wantReport {
+			t.Errorf("%s: the preview is %+v, want %s", name, kept, c.wantReport)
+		}
+		if name == "lost with disks" {
+			continue // the upload would use the lost indexes again
+		}
+		restore := l.upload("upload", saved)
+		restore.KeepPolicies = c.keep
+		policies, _ := l.run(restore).View().Health.TrafficPolicies(nil)
+		var got []string
+		for _, p := range policies {
+			got = append(got, fmt.Sprint(p.Service, "=", p.MinHealthyPercent))
+		}
+		if strings.Join(got, " ") != c.want || (l.View().Protocol() == DeletionsVersion) != c.keep {
+			t.Errorf("%s: got %v under protocol %d, want %s", name, got, l.View().Protocol(), c.want)
+		}
+		l.checkRestarts()
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // Owns reports whether a snapshot was taken in v's cluster, or in the cluster from whose data v's
@@ -14,83 +15,61 @@ func (v *View) Owns(snapshot *View) bool {
 	return id != ClusterID{} && (id == v.Cluster() || hex.EncodeToString(id[:]) == v.Predecessor())
 }
 
-// TokenEdits lists the ACL tokens in which the result of [View.OmittingTokens] differs from the
-// snapshot.
+// TokenEdits lists the ACL tokens in which a restore differs from its snapshot.
 type TokenEdits struct {
 	// Omitted are the snapshot's tokens that the cluster has deleted.
 	Omitted []*acl.Token
-	// Kept are the current management tokens that were added.
-	Kept []*acl.Token
+	// Kept is the current token of the restore's caller, or nil if the restore does not keep it.
+	Kept *acl.Token
 }
 
-// OmittingTokens returns the snapshot v without the ACL tokens that have been deleted on the way to
-// the state current. If it omits a management token of the datacenter, it adds the current
-// management tokens, so that the operator is not locked out. It returns a snapshot of another
-// cluster unchanged. now is the current time in Unix nanoseconds.
-//
-// A token that current lacks was not necessarily deleted. An earlier restore, a recovery or a backup
-// of the servers' disks may have undone its creation. The token counts as deleted only if current
-// certainly descends from a state that had the token, or if deleted returns true for its secret; see
-// [Machine.DeletedTokens]. commandAt returns the command at an index of current's Raft log, or nil.
-//
-// The leader calls OmittingTokens before it writes the snapshot to the log. The rules are therefore
-// not part of any command, and servers of earlier releases restore the same state.
-func (v *View) OmittingTokens(
-	current *View, commandAt func(index uint64) []byte, deleted func(acl.Secret) bool, datacenter string, now int64,
-) (*View, TokenEdits) {
-	var edits TokenEdits
-	if !current.Owns(v) {
-		return v, edits
-	}
-	had := current.hadToken(v, commandAt)
+// PlanTokens returns how a restore of the snapshot v must differ from v, so that the tokens that the
+// state current has deleted stay deleted. If the restore omits a management token of the
+// datacenter, it keeps the token with the secret caller, so that the operator is not locked out.
+// now is the current time in Unix nanoseconds.
+func (v *View) PlanTokens(current *View, caller acl.Secret, datacenter string, now int64) (edits TokenEdits) {
 	for _, t := range v.ACL.MissingFrom(current.ACL, now) {
-		if had(t) || deleted(t.Secret) {
+		if current.ACL.Deletion(t.Secret) != nil {
 			edits.Omitted = append(edits.Omitted, t)
 		}
 	}
-	if len(edits.Omitted) == 0 {
-		return v, edits
-	}
 	if slices.ContainsFunc(edits.Omitted, func(t *acl.Token) bool { return v.ACL.Manages(t, datacenter) }) {
-		edits.Kept = current.ACL.ManagersFor(v.ACL, datacenter, now)
+		edits.Kept = current.ACL.ManagerFor(v.ACL, caller, datacenter, now)
 	}
+	return edits
+}
+
+// WithTokenEdits returns the snapshot v as the leader uploads it. The result also lacks v's records
+// of deleted tokens, because a [Restore] keeps the current records.
+func (v *View) WithTokenEdits(edits TokenEdits) *View {
 	tx := v.begin(newRowEncoder(), v.Index, v.At)
+	tx.ACL().DropDeletions()
 	for _, t := range edits.Omitted {
 		tx.ACL().Load(t, nil)
 	}
-	for _, t := range edits.Kept {
-		tx.ACL().Put(t)
+	if edits.Kept != nil {
+		tx.ACL().Put(edits.Kept)
 	}
-	return tx.commit(), edits
+	return tx.commit()
 }
 
-// hadToken returns a function that reports whether v certainly descends from a state that had a
-// given token of a snapshot of v's own cluster.
-//
-// The indexes alone cannot show that. Servers whose disks were reverted keep their cluster ID, and
-// use the lost indexes again. The proof is therefore a write that both histories contain, and that
-// is not older than the token: the snapshot's last command, or the creation of another token.
-func (v *View) hadToken(snapshot *View, commandAt func(index uint64) []byte) func(*acl.Token) bool {
-	limit := v.lineageLimit(snapshot)
-	// A state has the time of its last command, unless an earlier command had a later time.
-	if e, _, err := Decode(commandAt(v.LogIndex(snapshot.Index))); err == nil && e.At == snapshot.At {
-		return func(t *acl.Token) bool { return t.CreateIndex <= limit }
+// errManagerDeleted refuses a restore that could leave the operator without a management token. The
+// leader then plans the restore again.
+var errManagerDeleted = &mvcc.Error{Code: mvcc.NotReady,
+	Text: "the restore had no effect, because a management token of the snapshot was deleted while it was uploaded; restore again"}
+
+// keepDeletions is the part of a [Restore] that keeps the records of the replaced state old. The
+// leader has already omitted the deleted tokens, except for those deleted during the upload.
+func (tx *Txn) keepDeletions(old *View, revive bool) error {
+	if old.ACL.HasDeletions() && tx.ACL().InheritDeletions(old.ACL, revive) {
+		return errManagerDeleted
 	}
-	return snapshot.ACL.PrecedesCommonToken(v.ACL, limit)
+	return nil
 }
 
-// lineageLimit returns the highest index up to which v can have applied the writes that led to a
-// snapshot of its own, given the restores and recoveries since. It returns zero if more than one
-// of them lies between the two states.
-func (v *View) lineageLimit(snapshot *View) uint64 {
-	b, sameCluster := v.basis(), snapshot.Cluster() == v.Cluster()
-	switch {
-	case sameCluster && snapshot.restored == v.restored:
-		return snapshot.Index
-	case snapshot.Generation().Cluster != b.SourceCluster || snapshot.restored != b.SourceFirst:
-		return 0
-	case sameCluster:
-		return b.SourceLast
+// recordDeletions records the tokens that the transaction's command has deleted.
+func (tx *Txn) recordDeletions() {
+	if slices.ContainsFunc(tx.opened, func(o openTable) bool { return o.spec == aclTable }) {
+		tx.ACL().RecordDeletions(tx.journal.Changes(), tx.at*1e6)
 	}
-	return min(b.SourceLast, b.Forked)
 }

@@ -16,7 +16,10 @@ type Txn struct {
 	at    int64
 	// origin identifies the source of the log entry. Commands that can share a transaction with
 	// other log entries must not read it.
-	origin  mvcc.Origin
+	origin mvcc.Origin
+	// version is the protocol version under which the log entry takes effect: the recorded version, or
+	// that of the entry's format if it is higher. The same restriction applies as for origin.
+	version int
 	journal mvcc.Journal
 	memory  footprint
 	// discarded makes the machine roll the transaction back, even though the command's result is

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -30,17 +31,40 @@ const (
 	// this format, instead of ignoring the field. The first such entry that takes effect records
 	// protocol 13 in the state.
 	formatProtocol13 byte = 3
+	// formatProtocol14 is the same for protocol 14.
+	formatProtocol14 byte = 4
 )
 
-// protocol13 is the protocol version that an entry in [formatProtocol13] requires.
-const protocol13 = 13
+// versionOfFormat is the protocol version that an entry in a format requires and records.
+var versionOfFormat = [256]uint8{formatProtocol13: portsVersion, formatProtocol14: DeletionsVersion}
 
-// needsProtocol13 reports whether a log entry is in [formatProtocol13], without decoding the entry.
-func needsProtocol13(entry []byte) bool { return len(entry) > 1 && entry[1] == formatProtocol13 }
+// formatVersion returns the protocol version of a log entry's format, or zero if it has none.
+func formatVersion(entry []byte) int {
+	if len(entry) < 2 {
+		return 0
+	}
+	return int(versionOfFormat[entry[1]])
+}
+
+// Upgraded returns a copy of cmd's log entry in the newest format, if the command has a better effect
+// in that format. Otherwise it returns nil. The leader proposes the copy if all servers support it.
+// The command thus works during an upgrade too, and a cluster without such commands can roll back.
+func Upgraded(entry []byte, cmd any) []byte {
+	if !prefersProtocol14(cmd) {
+		return nil
+	}
+	entry = bytes.Clone(entry)
+	entry[1] = formatProtocol14
+	return entry
+}
 
 // formatOf returns the format of a command's log entry.
 func formatOf(cmd any) byte {
-	if c, ok := cmd.(*Restore); (ok && c.ShortNumbers) || carriesPorts(cmd) {
+	restore, isRestore := cmd.(*Restore)
+	if isRestore && (restore.KeepPolicies || restore.ReviveTokens) {
+		return formatProtocol14
+	}
+	if (isRestore && restore.ShortNumbers) || carriesPorts(cmd) {
 		return formatProtocol13
 	}
 	if move, ok := cmd.(*shared.Move); ok {
@@ -320,8 +344,8 @@ func checkHeader(b []byte, known bool) error {
 		}
 		return fmt.Errorf("a command of kind %d needs a newer Muster: this release supports protocol version %d", kind, ProtocolVersion)
 	}
-	if form < formatPlain || form > formatProtocol13 {
-		return fmt.Errorf("a command in format %d needs a newer Muster: this release supports format %d", form, formatProtocol13)
+	if form < formatPlain || form > formatProtocol14 {
+		return fmt.Errorf("a command in format %d needs a newer Muster: this release supports format %d", form, formatProtocol14)
 	}
 	return nil
 }

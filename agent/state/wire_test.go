@@ -110,7 +110,7 @@ func TestEntriesThatCannotBeApplied(t *testing.T) {
 		{"empty", nil, "shorter than its header"},
 		{"short", good[:11], "shorter than its header"},
 		{"unknown kind", change(func(b []byte) []byte { b[0] = 99; return b }), "kind 99 needs a newer Muster: this release supports protocol version " + fmt.Sprint(ProtocolVersion)},
-		{"unknown form", change(func(b []byte) []byte { b[1] = 4; return b }), "format 4 needs a newer Muster"},
+		{"unknown form", change(func(b []byte) []byte { b[1] = 5; return b }), "format 5 needs a newer Muster"},
 		{"origin cut off", good[:13], "origin of 30 bytes is truncated"},
 		{"text cut off", change(func(b []byte) []byte { b[12] = 200; return b }), "is truncated"},
 		{"time out of range", change(func(b []byte) []byte { b[2] = 0xff; return b }), "out of range"},

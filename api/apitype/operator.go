@@ -199,10 +199,18 @@ type RestoreReport struct {
 	// because the cluster has deleted them. OmittedTokens may list only some of those tokens.
 	OmittedTokenCount int
 	OmittedTokens     []UndoneToken `json:",omitempty"`
-	// KeptTokenCount is the number of current management tokens that the restore keeps instead of
-	// reverting them, because it omits a management token. KeptTokens may list only some of them.
+	// KeptTokenCount is 1 if the restore keeps the caller's token, which KeptTokens then lists. It
+	// does so if it omits a management token, and the caller's token is none in the snapshot.
 	KeptTokenCount int
 	KeptTokens     []UndoneToken `json:",omitempty"`
+	// KeptPolicyCount is the number of current traffic policies that the restore keeps. KeptPolicies
+	// lists their services, or only some of them.
+	KeptPolicyCount int
+	KeptPolicies    []string `json:",omitempty"`
+	// OmittedPolicyCount and OmittedPolicies are the same for the snapshot's policies that have been
+	// deleted since.
+	OmittedPolicyCount int
+	OmittedPolicies    []string `json:",omitempty"`
 }
 
 // UndoneToken describes an ACL token in a [RestoreReport].

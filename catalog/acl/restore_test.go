@@ -1,7 +1,10 @@
 package acl
 
 import (
+	"fmt"
 	"testing"
+
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // loadedTable returns a table with the built-in policies and the given rows.
@@ -38,7 +41,7 @@ func TestMissingFrom(t *testing.T) {
 	}
 }
 
-func TestManagersFor(t *testing.T) {
+func TestManagerFor(t *testing.T) {
 	const now = 100
 	global, custom := Grants{Policies: []Link{{ID: GlobalManagement}}}, Grants{Policies: []Link{{ID: "p"}}}
 	writes, reads := &Policy{ID: "p", Name: "p", Rules: `acl = "write"`}, &Policy{ID: "p", Name: "p", Rules: `acl = "read"`}
@@ -58,11 +61,12 @@ func TestManagersFor(t *testing.T) {
 		{"no acl:write", []any{admin, reads}, []any{writes}, ""},
 		{"acl:write in another datacenter", []any{admin, &Policy{ID: "p", Rules: writes.Rules, Datacenters: []string{"dc2"}}}, nil, ""},
 		{"expired", []any{&Token{Accessor: "a", Secret: "s", Grants: global, ExpiresAt: now}}, nil, ""},
-		{"anonymous", []any{&Token{Accessor: AnonymousAccessor, Secret: AnonymousSecret, Grants: global}}, nil, ""},
+		{"another secret", []any{&Token{Accessor: "b", Secret: "t", Grants: global}}, nil, ""},
+		{"anonymous", []any{&Token{Accessor: AnonymousAccessor, Secret: "s", Grants: global}}, nil, ""},
 	} {
 		snapshot, got := loadedTable(c.snapshot...), ""
 		x := snapshot.Txn(nil, 2)
-		for _, token := range loadedTable(c.current...).ManagersFor(snapshot, "dc1", now) {
+		if token := loadedTable(c.current...).ManagerFor(snapshot, "s", "dc1", now); token != nil {
 			got += token.Grants.Policies[0].ID
 			x.Put(token)
 		}
@@ -73,4 +77,40 @@ func TestManagersFor(t *testing.T) {
 			t.Errorf("%s: the result has %d tokens, and the secret belongs to %v", c.name, after.tokens.Len(), after.bySecret("s"))
 		}
 	}
+}
+
+func TestDeletionsAreBounded(t *testing.T) {
+	const now = 100
+	table, index := NewTable(), uint64(0)
+	remove := func(tokens ...*Token) {
+		var changes []mvcc.Change
+		for _, token := range tokens {
+			changes = append(changes, mvcc.Change{Before: token})
+		}
+		index++
+		x := table.Txn(nil, index)
+		x.RecordDeletions(changes, now)
+		table = x.Commit()
+	}
+	fill := func(method string) {
+		for i := range maxDeletedTokens {
+			remove(&Token{Secret: Secret(fmt.Sprint(method, i)), AuthMethod: method})
+		}
+	}
+	expect := func(want map[Secret]bool) {
+		t.Helper()
+		for secret, want := range want {
+			if got := table.Deletion(secret) != nil; got != want || table.deleted.Len() != maxDeletedTokens {
+				t.Errorf("%s is recorded: %t, among %d records", secret, got, table.deleted.Len())
+			}
+		}
+	}
+	global := Grants{Policies: []Link{{ID: GlobalManagement}}}
+	remove(&Token{Secret: "root", Grants: global}, &Token{Secret: "web"}, &Token{Secret: "expired", ExpiresAt: now},
+		&Token{Secret: "root login", Grants: global, AuthMethod: "ci"})
+	fill("ci")
+	expect(map[Secret]bool{"root": true, "web": true, "expired": false, "root login": false, "ci1": false, "ci2": true})
+	fill("")
+	remove(&Token{Secret: "login", AuthMethod: "ci"})
+	expect(map[Secret]bool{"root": true, "web": false, "0": false, "1": true, "login": false})
 }

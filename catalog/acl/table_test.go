@@ -48,7 +48,9 @@ func (s *store) apply(cmd any) error {
 	case *acl.DeleteAuthMethod:
 		err = x.DeleteAuthMethod(c)
 	case *acl.SetBindingRule:
-		_, err = x.SetBindingRule(c)
+		if err = s.CheckBindingRule(&c.Rule); err == nil {
+			_, err = x.SetBindingRule(c)
+		}
 	case *acl.DeleteBindingRule:
 		err = x.DeleteBindingRule(c)
 	case *acl.Logout:

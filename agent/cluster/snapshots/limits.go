@@ -24,9 +24,9 @@ const (
 	restoreTries   = 3
 	// saveBufferBytes is the size of the pieces in which a snapshot file is sent.
 	saveBufferBytes = 64 << 10
-	// maxReportedTokens limits each list of ACL tokens in a restore's report. maxDescriptionBytes
+	// maxReported limits each list in a restore's report. maxDescriptionBytes
 	// limits the description of each token.
-	maxReportedTokens   = 100
+	maxReported         = 100
 	maxDescriptionBytes = 256
 	// partBytes is the size of the log entries that carry a restored state.
 	partBytes = 1 << 20

@@ -14,17 +14,16 @@ import (
 
 // replace replaces the state of all servers with view. It appends the state to the Raft log in
 // parts, followed by one entry that switches to the new state. The restore therefore takes effect
-// on all servers or on none. If keep is true, the current registrations are kept.
-func (a *Manager) replace(ctx context.Context, meta state.SnapshotFileMeta, view *state.View, keep bool) error {
+// on all servers or on none. restore comes from [Manager.plan].
+func (a *Manager) replace(ctx context.Context, meta state.SnapshotFileMeta, view *state.View, restore *state.Restore) error {
 	select {
 	case a.restoring <- struct{}{}:
 		defer func() { <-a.restoring }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	restore := &state.Restore{Upload: newUploadID(), Etcd: a.ServesEtcd, ZooKeeper: a.ServesZooKeeper, KeepRegistrations: keep}
+	restore.Upload, restore.Etcd, restore.ZooKeeper = newUploadID(), a.ServesEtcd, a.ServesZooKeeper
 	restore.RecordLineage = a.Replica.Machine.View().Protocol() >= state.LineageVersion
-	restore.KeepJoining = keep
 	restore.ShortNumbers = hasShortNumbers(meta, view, a.Replica.Machine.View())
 	restore.NamedPorts = view.HasNamedPorts()
 	parts := bufio.NewWriterSize(partWriter{ctx, a.Replica, restore}, partBytes)

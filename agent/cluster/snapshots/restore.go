@@ -212,22 +212,21 @@ func (a *Manager) restore(ctx context.Context, file spooled, o request) (report 
 		debug.FreeOSMemory() // the partly loaded state may have filled the memory
 		return report, invalid(err)
 	}
-	view = view.Portable()
+	own, theirs, isOwn := a.Replica.Machine.View().Cluster(), view.Cluster(), a.Replica.Machine.View().Owns(view)
+	revive := o.ReviveTokens || !isOwn
+	view = a.planTokens(view.Portable(), o.token, revive, &report)
 	if err := a.admitStores(view, o.DiscardStores); err != nil {
 		return report, err
 	}
-	deleted := a.Replica.Machine.DeletedTokens()
-	view = a.planTokens(view, deleted, o.ReviveTokens, &report)
-	if err := a.plan(view, o.RestoreOptions, &report); err != nil || o.DryRun {
+	restore, err := a.plan(view, !o.DiscardRegistrations, revive, &report)
+	if err != nil || o.DryRun {
 		return report, err
 	}
-	own, theirs, isOwn := a.Replica.Machine.View().Cluster(), view.Cluster(), a.Replica.Machine.View().Owns(view)
-	if err := a.replace(ctx, meta, view, report.RegistrationsKept); err != nil {
+	planned := view.ACL
+	if err := a.replace(ctx, meta, view, restore); err != nil {
 		return report, err
 	}
-	if isOwn && !o.ReviveTokens {
-		a.repeatDeletions(ctx, o.token, deleted, &report)
-	}
+	a.reportLateDeletions(planned, &report)
 	a.Logger.Info(PhraseRestored, "index", meta.Index, "taken", meta.At, "from_datacenter", meta.Datacenter, "from_cluster", hex.EncodeToString(theirs[:]),
 		"kept_instances", report.Kept, "undone_tokens", report.UndoneTokenCount, "revived_tokens", report.RevivedTokenCount,
 		"omitted_tokens", report.OmittedTokenCount, "kept_tokens", report.KeptTokenCount, "detail", "restored a snapshot")

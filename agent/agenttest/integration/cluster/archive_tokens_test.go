@@ -80,8 +80,8 @@ func TestRestoreOmitsDeletedTokens(t *testing.T) {
 		integration.AwaitResponse(t, client, "GET /v1/acl/tokens?token="+admin.SecretID, http.StatusOK, admin.AccessorID)
 		integration.AwaitSameState(t, c)
 
-		expectTokenReport(t, client, "", saved, "omitted leaked, kept admin")
-		expectTokenReport(t, client, "revive-tokens", saved, "undone admin, revived leaked")
+		expectTokenReport(t, client, "", saved, "undone admin, omitted leaked")
+		expectTokenReport(t, client, "revive-tokens", saved, "revived leaked")
 		leaked.expect(t, http.StatusOK, c.Servers...)
 		expectTokenReport(t, client, "", saved, "")
 		leaked.expect(t, http.StatusOK, c.Servers...)
@@ -91,16 +91,11 @@ func TestRestoreOmitsDeletedTokens(t *testing.T) {
 func TestTokenDeletedDuringARestore(t *testing.T) {
 	for _, c := range []struct {
 		name, fields string
-		// restorer selects the token of the restore: one that the snapshot has, the deleted token, or
-		// a token that the restore undoes.
-		restorer string
-		report   string
-		status   int
+		restorer     string
+		report       string
 	}{
-		{"service token", "", integration.UUID(2), "undone admin, omitted leaked", http.StatusForbidden},
-		{"management token", globalManagement, integration.ManagementToken, "undone admin, omitted leaked", http.StatusForbidden},
-		{"the operator's token", globalManagement, integration.UUID(1), "undone admin, revived leaked", http.StatusOK},
-		{"the operator's token is undone", globalManagement, integration.UUID(2), "undone admin, revived leaked", http.StatusOK},
+		{"service token", "", integration.UUID(2), "undone admin, omitted leaked"},
+		{"management token", globalManagement, integration.UUID(2), "omitted leaked, kept admin"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			agenttest.Virtual(t, func(t *testing.T) {
@@ -128,7 +123,7 @@ func TestTokenDeletedDuringARestore(t *testing.T) {
 				if status := <-deletion; status != http.StatusOK {
 					t.Errorf("the deletion got status %d", status)
 				}
-				leaked.expect(t, c.status, server)
+				leaked.expect(t, http.StatusForbidden, server)
 			})
 		})
 	}
@@ -155,5 +150,37 @@ func TestRestoreInASecondaryOmitsDeletedTokens(t *testing.T) {
 		time.Sleep(10 * time.Minute) // the primary datacenter decides about global tokens
 		global.expect(t, http.StatusForbidden, secondary)
 		local.expect(t, http.StatusOK, secondary)
+	})
+}
+
+func TestDeletionOutlastsCompactionAndRestarts(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 3, 0, append(integration.DefaultDeny(),
+			agenttest.HCL(`raft_snapshot_threshold = 1, raft_snapshot_interval = "5s", raft_trailing_logs = 1`))...)
+		leaked := createNamed(t, c.Leader(), 1, "leaked", globalManagement)
+		saved := saveArchive(t, c, c.Leader())
+		leaked.delete(t, c.Leader())
+		for range 5 {
+			c.Leader().Put(t, "/v1/kv/filler", "")
+			time.Sleep(15 * time.Second) // the servers compact their logs
+		}
+		for _, server := range c.Servers {
+			server.Restart()
+		}
+		for range 2 {
+			expectTokenReport(t, c.Leader(), "", saved, "omitted leaked")
+			leaked.expect(t, http.StatusForbidden, c.Servers...)
+		}
+		integration.AwaitSameState(t, c)
+
+		request, _ := http.NewRequest(http.MethodPut, c.Leader().URL("/v1/snapshot?token="+integration.ManagementToken), strings.NewReader(saved))
+		response, err := c.Leader().Client().Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		if got := response.Header.Get("X-Muster-Warning"); !strings.Contains(got, "not restored: 1") {
+			t.Errorf("the warning is %q", got)
+		}
 	})
 }

@@ -10,16 +10,18 @@ import (
 
 // restoreReport is the response to PUT /v1/snapshot?report.
 type restoreReport struct {
-	RegistrationsKept       bool
-	Kept, Critical, Omitted int
-	UndoneTokenCount        int
-	UndoneTokens            []undoneToken
-	RevivedTokenCount       int
-	RevivedTokens           []undoneToken
-	OmittedTokenCount       int
-	OmittedTokens           []undoneToken
-	KeptTokenCount          int
-	KeptTokens              []undoneToken
+	RegistrationsKept                   bool
+	Kept, Critical, Omitted             int
+	UndoneTokenCount                    int
+	UndoneTokens                        []undoneToken
+	RevivedTokenCount                   int
+	RevivedTokens                       []undoneToken
+	OmittedTokenCount                   int
+	OmittedTokens                       []undoneToken
+	KeptTokenCount                      int
+	KeptPolicyCount, OmittedPolicyCount int
+	KeptPolicies, OmittedPolicies       []string
+	KeptTokens                          []undoneToken
 }
 
 type undoneToken struct{ AccessorID, Description, Node, Service string }
@@ -64,7 +66,7 @@ func (t *restoreTransport) addOptions(query url.Values) {
 	}
 }
 
-// printReport prints which instances the restore kept, and what it did to the ACL tokens that
+// printReport prints which instances and policies the restore kept, and what it did to the ACL tokens that
 // have changed since the snapshot.
 func (t *restoreTransport) printReport(w io.Writer) {
 	r := t.report
@@ -79,6 +81,15 @@ func (t *restoreTransport) printReport(w io.Writer) {
 	count("Current instances kept", r.Kept)
 	count("Deregistered instances restored with critical checks", r.Critical)
 	count("Deregistered instances not restored", r.Omitted)
+	policies := func(what string, n int, services []string) {
+		count(what, n)
+		for _, service := range services {
+			fmt.Fprintf(w, "  %s\n", printable(service))
+		}
+		count("  not listed", n-len(services))
+	}
+	policies("Current traffic policies kept", r.KeptPolicyCount, r.KeptPolicies)
+	policies("Deleted traffic policies not restored", r.OmittedPolicyCount, r.OmittedPolicies)
 	list := func(what string, n int, tokens []undoneToken) {
 		count(what, n)
 		for _, token := range tokens {
@@ -101,7 +112,7 @@ func (t *restoreTransport) printReport(w io.Writer) {
 	}
 	list("Current management tokens kept", r.KeptTokenCount, r.KeptTokens)
 	if r.KeptTokenCount > 0 {
-		fmt.Fprintln(w, "These tokens stay valid, because a management token of the snapshot is not restored. Delete any that you do not trust.")
+		fmt.Fprintln(w, "Your token stays valid, because a management token of the snapshot is not restored.")
 	}
 }
 

@@ -167,14 +167,15 @@ func restoreCommand() *cli.Command {
 		MaxArgs:   1,
 		Details: `Replaces the state on all servers and discards the changes made since the snapshot.
 However, service instances that are currently registered with an agent, or on a shared
-node (see docs/guides/shared-nodes.md), stay registered. Current drains and the Raft
-configuration are unchanged too. To be able to roll back, save a snapshot first. Use - to
-read from standard input. To get only some keys back, use "muster kv export -snapshot".
+node (see docs/guides/shared-nodes.md), stay registered. Current drains, traffic policies
+and the Raft configuration are unchanged too. To be able to roll back, save a snapshot
+first. Use - to read from standard input. To get only some keys back, use
+"muster kv export -snapshot".
 
 ACL tokens that were created after the snapshot stop working ("undone"). Tokens that this
 cluster has deleted since the snapshot stay deleted, unless you pass -revive-tokens. If a
-management token stays deleted, the current management tokens are kept. A snapshot of
-another cluster replaces all tokens.
+management token stays deleted, your own token is kept. A snapshot of another
+cluster replaces all tokens.
 
 Before it restores, the command warns if the cluster has tokens that are newer than the
 snapshot, or if the snapshot comes from another cluster. A summary on standard error
@@ -203,7 +204,7 @@ type restoreRunner struct {
 
 func (r *restoreRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.dryRun, "dry-run", false, "Have the leader verify the snapshot and report what a restore would do, without changing anything.")
-	flags.BoolVar(&r.transport.discardRegistrations, "discard-registrations", false, "Also reset the service instances of agents and shared nodes to those in the snapshot. This removes running instances that the snapshot does not contain.")
+	flags.BoolVar(&r.transport.discardRegistrations, "discard-registrations", false, "Also reset the drains, the traffic policies and the service instances of agents and shared nodes to those in the snapshot. This removes running instances that the snapshot does not contain.")
 	flags.BoolVar(&r.transport.discardStores, "discard-stores", false, "Restore even if that erases all etcd or ZooKeeper data because the snapshot has none.")
 	flags.BoolVar(&r.transport.reviveTokens, "revive-tokens", false, "Also restore the ACL tokens that were deleted after the snapshot. Their secrets become valid again, even if they have leaked.")
 	r.connection.Define(flags)

@@ -40,7 +40,6 @@ func tokenWarning(ctx context.Context, client *api.Client, meta state.SnapshotFi
 	if len(newer) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the restore deletes the ACL tokens that are newer than the snapshot: %d of %d, including %s (%q). "+
-		"The summary lists any management tokens that are kept.",
+	return fmt.Sprintf("the restore deletes the ACL tokens that are newer than the snapshot: %d of %d, including %s (%q).",
 		len(newer), len(tokens), newer[0].AccessorID, newer[0].Description)
 }
