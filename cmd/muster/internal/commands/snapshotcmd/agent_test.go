@@ -266,3 +266,23 @@ func FuzzSnapshotConfig(f *testing.F) {
 		}
 	})
 }
+
+func TestSnapshotAgentKeepsTheLastOfEachCluster(t *testing.T) {
+	for clusters, want := range map[string]string{"aaaa": "2 3", "aabb": "1 2 3", "abab": "2 3", "aabbcc": "1 3 4 5", "abbba": "3 4"} {
+		f := newFakeSaver(t, snapshotPlan{retain: 2})
+		name := func(i int) string { return fmt.Sprintf("muster-20000101T000000Z-%020d.snap", i) }
+		for i, id := range []byte(clusters) {
+			var archive bytes.Buffer
+			if _, err := state.WriteSnapshotFile(&archive, state.NewMachine().View().Rehome(state.ClusterID{id}, 0), state.SnapshotFileMeta{}); err != nil {
+				t.Fatal(err)
+			}
+			if err := errors.Join(os.WriteFile(filepath.Join(f.plan.dir, name(i)), archive.Bytes(), 0o600), f.clean(name(i), time.Now())); err != nil {
+				t.Fatal(err)
+			}
+		}
+		got := strings.NewReplacer(name(0)[:43], "", ".snap", "").Replace(clitest.FileNames(t, f.plan.dir))
+		if got != want || (len(want) > len("2 3") && !strings.Contains(f.out.String(), "last snapshot of another cluster")) {
+			t.Errorf("clusters %s: kept %s, want %s; printed %q", clusters, got, want, &f.out)
+		}
+	}
+}
