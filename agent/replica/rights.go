@@ -44,6 +44,9 @@ type Enforcer interface {
 	// ConcealHistory removes from an earlier view the values that were gone before the caller could
 	// read them.
 	ConcealHistory(then *state.View, token string) (*state.View, error)
+	// Denial returns the result of a command that a follower must not forward, or nil. If tokenOnly is
+	// set, it requires only a valid token.
+	Denial(v *state.View, token string, cmd any, tokenOnly bool) *state.Result
 	// FilterResult removes what a caller may not read from the result of a command.
 	FilterResult(v *state.View, token string, cmd any, result state.Result) state.Result
 }
@@ -62,6 +65,9 @@ func (Basic) MayWait(*state.View, string, any) bool { return false }
 
 // ConcealHistory conceals nothing.
 func (Basic) ConcealHistory(then *state.View, _ string) (*state.View, error) { return then, nil }
+
+// Denial leaves all decisions to the leader.
+func (Basic) Denial(*state.View, string, any, bool) *state.Result { return nil }
 
 // FilterResult removes nothing.
 func (Basic) FilterResult(_ *state.View, _ string, _ any, r state.Result) state.Result { return r }

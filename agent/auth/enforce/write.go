@@ -48,6 +48,24 @@ func (r *Enforcer) Write(v *state.View, token string, cmd any) *state.Result {
 	return nil
 }
 
+// Denial is the part of [Enforcer.Write] with which a follower checks a command before it forwards
+// it. It returns nil unless the default policy is deny and the token lacks a permission. If
+// tokenOnly is set, any valid token but the anonymous one passes.
+func (r *Enforcer) Denial(v *state.View, token string, cmd any, tokenOnly bool) *state.Result {
+	rule := r.rules.ofCommand(cmd)
+	if r.Open || rule == nil || rule.public {
+		return nil
+	}
+	found, err := r.caller(v, token)
+	if err == nil && (!tokenOnly || found.Accessor == acl.AnonymousAccessor) {
+		err = rule.write(&writer{caller: found, rights: r, view: v}, cmd)
+	}
+	if _, inTxn := errors.AsType[deniedOperations](err); inTxn || (err != nil && mvcc.CodeOf(err) == mvcc.Denied) {
+		return refused(err)
+	}
+	return nil
+}
+
 // Login verifies a login's credential and returns the command that creates its token. It fails
 // if the credential is invalid or matches no binding rule.
 func (r *Enforcer) Login(ctx context.Context, v *state.View, login *acl.Login) (*acl.SetToken, error) {
