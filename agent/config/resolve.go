@@ -57,6 +57,7 @@ func (r *resolver) resolve() {
 	r.dns()
 	r.recursors()
 	r.tls()
+	r.serverCredential()
 	r.http()
 	r.xds()
 	r.etcd()

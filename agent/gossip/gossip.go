@@ -103,6 +103,10 @@ type Config struct {
 	// KeyringPath is the file in which the gossip keys are saved. If the file exists, it takes
 	// precedence over Key. An empty path disables the file.
 	KeyringPath string
+	// LoneKeyPath is set for a server that forms a cluster alone. The pool saves Key there until it
+	// writes the keyring file, and uses the saved key if a later start has no Key. Unlike the keyring
+	// file, this file does not override a corrected Key.
+	LoneKeyPath string
 	// Allowed lists the networks from which members may connect. An empty list allows all networks.
 	Allowed []netip.Prefix
 	// Timing holds the intervals and timeouts. Zero fields take their values from [DefaultTiming].

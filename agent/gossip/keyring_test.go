@@ -191,3 +191,25 @@ func TestDamagedKeyFile(t *testing.T) {
 		}
 	}
 }
+
+func TestLoneServerKeepsItsKey(t *testing.T) {
+	t.Parallel()
+	folder := t.TempDir()
+	file := filepath.Join(folder, "lone.keyring")
+	lone := func(cfg *Config) { cfg.LoneKeyPath = file }
+	var server *node
+	for i, c := range []struct{ configured, want []byte }{{oldKey, oldKey}, {nil, oldKey}, {newKey, newKey}, {nil, newKey}} {
+		if server != nil {
+			server.kill()
+		}
+		server = open(t, 0, sealed(c.configured, true, true), keeping(folder), lone)
+		if got := server.ProvenKeys(); len(got) != 1 || !bytes.Equal(got[0], c.want) {
+			t.Fatalf("start %d has the keys %x, want %x", i, got, c.want)
+		}
+	}
+	open(t, 1, sealed(newKey, true, true)).join(server)
+	server.wait(maxWait, "the keyring file replaces the lone server's file", func() bool { _, err := os.Stat(file); return err != nil })
+	if keys, _, err := SavedKeys(server.keyring.path, file, oldKey); len(keys) != 1 || !bytes.Equal(keys[0], newKey) {
+		t.Errorf("the saved keys are %x, %v", keys, err)
+	}
+}

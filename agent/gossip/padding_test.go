@@ -19,3 +19,20 @@ func TestPaddedEncryptionNeverReachesMemberlist(t *testing.T) {
 		}
 	}
 }
+
+func TestPaddedEncryptionWhileUnencryptedPacketsAreAllowed(t *testing.T) {
+	first, second := bytes.Repeat([]byte{1}, 16), bytes.Repeat([]byte{2}, 16)
+	open := &transport{keys: func() [][]byte { return [][]byte{first, second} }}
+	for name, c := range map[string]struct {
+		body    []byte
+		refused bool
+	}{
+		"an installed key":    {newGCM(second).Seal(nil, nil, bytes.Repeat([]byte{0xFF}, 32), nil), true},
+		"an unencrypted ping": {[]byte("\x81\xa5SeqNo\x01"), false},
+	} {
+		reason := open.refusesPacket(append([]byte{paddedVersion}, c.body...), netip.MustParseAddrPort("192.0.2.1:8301"), time.Now())
+		if (reason != "") != c.refused {
+			t.Errorf("%s: got %q", name, reason)
+		}
+	}
+}

@@ -72,10 +72,10 @@ func (f *findings) checkExposures(r Report) {
 
 // oldMembersFix returns the remedy for a server port that is open because of the named members.
 func (f *findings) oldMembersFix(names []string) string {
-	fix := "The port closes once every member proves the gossip key. "
+	fix := "The port closes once every running member proves the gossip key. "
 	if names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !f.mayRead(acl.Node, name) }); len(names) > 0 {
 		slices.Sort(names)
 		fix += "These members do not prove it: " + strings.Join(names, ", ") + ". "
 	}
-	return fix + `Upgrade such members, and give them encrypt_verify_incoming and encrypt_verify_outgoing. Remove those that are gone with "muster force-leave".`
+	return fix + "Give such members encrypt_verify_incoming and encrypt_verify_outgoing."
 }

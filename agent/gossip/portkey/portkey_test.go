@@ -47,7 +47,7 @@ func (p *fakePool) Server(id string) (gossip.Member, bool) {
 func (p *fakePool) Size() int { return p.size }
 
 func (p *fakePool) gate() *Gate {
-	return &Gate{Pool: p, Remote: func() []gossip.Member { return p.remote }, InRaft: func(id string) bool { return id == "voter" }}
+	return &Gate{Pool: p, Remote: func() []gossip.Member { return p.remote }}
 }
 
 func member(id, role string, status gossip.Status, proves bool) gossip.Member {
@@ -70,12 +70,13 @@ func TestWhichMembersKeepThePortOpen(t *testing.T) {
 		"an upgraded server":         {member: member("a", server, gossip.Alive, true), want: "false false false"},
 		"an old server":              {member: member("a", server, gossip.Alive, false), want: "true false false"},
 		"a leaving server":           {member: member("a", server, gossip.Leaving, false), want: "true false false"},
-		"a failed voter":             {member: member("voter", server, gossip.Failed, false), want: "true false false"},
-		"a failed, removed server":   {member: member("a", server, gossip.Failed, false), want: "false false false"},
-		"a failed client":            {member: member("a", client, gossip.Failed, false), want: "false true false"},
+		"a failed server":            {member: member("a", server, gossip.Failed, false), want: "false false false"},
+		"an old client":              {member: member("a", client, gossip.Alive, false), want: "false true false"},
+		"a failed client":            {member: member("a", client, gossip.Failed, false), want: "false false false"},
 		"a client that has left":     {member: member("a", client, gossip.Left, false), want: "false false false"},
 		"an upgraded datacenter":     {member: member("a", server, gossip.Alive, true), remote: true, want: "false false false"},
-		"a failed datacenter":        {member: member("a", server, gossip.Failed, false), remote: true, want: "false false true"},
+		"a failed datacenter":        {member: member("a", server, gossip.Failed, false), remote: true, want: "false false false"},
+		"an old datacenter":          {member: member("a", server, gossip.Alive, false), remote: true, want: "false false true"},
 		"a datacenter that has left": {member: member("a", server, gossip.Left, false), remote: true, want: "false false false"},
 	} {
 		pool := &fakePool{keys: [][]byte{first}, members: []gossip.Member{c.member}}

@@ -1,0 +1,43 @@
+package config
+
+import (
+	"errors"
+
+	"github.com/muster-sd/muster/agent/process/datadir"
+)
+
+const credentialRemedy = `Give all agents the same encrypt setting from "muster keygen". In a running cluster, first set encrypt_verify_incoming = false ` +
+	"on the servers, and then see docs/operations/encryption.md#enabling-encryption-in-a-running-cluster"
+
+// ErrNoServerCredential says why a server with default deny does not work with other servers.
+var ErrNoServerCredential = errors.New("ACLs deny by default, but without a gossip key or certificates any host could join as a server and get all tokens, " +
+	"so this server works with no other server. " + credentialRemedy)
+
+// NeedsServerCredential reports whether this is a server that may work with other servers only if
+// it has a gossip key or verifies certificates. Every server gets all data, whatever its own ACL
+// settings are.
+func (c *Config) NeedsServerCredential() bool {
+	return c.Server && c.ACL.Enabled && !c.ACL.Open && c.EncryptVerifyIncoming && !c.BindAddr.Unmap().IsLoopback()
+}
+
+// VerifiesServers reports whether the TLS settings verify a certificate on the server port.
+func (c *Config) VerifiesServers() bool {
+	return c.TLS.Internal.VerifyIncoming || c.TLS.Internal.VerifyOutgoing
+}
+
+// serverCredential rejects a server that lacks a credential and needs other servers, and warns if
+// the server can work alone. The agent checks again at its start, when it knows its Raft peers.
+func (r *resolver) serverCredential() {
+	c := r.out
+	if !c.NeedsServerCredential() || c.VerifiesServers() || r.text("encrypt") != "" {
+		return
+	}
+	mayHaveKey, mayHaveRaft := datadir.Peek(c.DataDir)
+	switch {
+	case mayHaveKey && !c.DisableKeyringFile:
+	case c.BootstrapExpect > 1, !c.Bootstrap && !mayHaveRaft:
+		r.fail("acl.default_policy", ": %v", ErrNoServerCredential)
+	default:
+		r.note("acl.default_policy", ": %v", ErrNoServerCredential)
+	}
+}
