@@ -14,6 +14,14 @@ import (
 // types.
 type Transaction struct {
 	Ops []TxnOp `codec:"Ops"`
+	// Unchanged is a condition of a write. It may be nil, and is ignored before log protocol 14.
+	Unchanged *UnchangedPrefix `codec:"Unchanged,omitempty"`
+}
+
+// UnchangedPrefix requires that no key under a prefix has been written or deleted after an index.
+type UnchangedPrefix struct {
+	Prefix string `codec:"Prefix"`
+	Since  uint64 `codec:"Since"`
 }
 
 // TxnOp is one operation. At most one field is set. An operation without fields does

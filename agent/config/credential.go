@@ -10,7 +10,7 @@ const credentialRemedy = `Give all agents the same encrypt setting from "muster 
 	"on the servers, and then see docs/operations/encryption.md#enabling-encryption-in-a-running-cluster"
 
 // ErrNoServerCredential says why a server with default deny does not work with other servers.
-var ErrNoServerCredential = errors.New("ACLs deny by default, but without a gossip key or certificates any host could join as a server and get all tokens, " +
+var ErrNoServerCredential = errors.New("ACLs deny by default, but without a gossip key or verify_outgoing any host could join as a server and get all tokens, " +
 	"so this server works with no other server. " + credentialRemedy)
 
 // NeedsServerCredential reports whether this is a server that may work with other servers only if
@@ -20,10 +20,9 @@ func (c *Config) NeedsServerCredential() bool {
 	return c.Server && c.ACL.Enabled && !c.ACL.Open && c.EncryptVerifyIncoming && !c.BindAddr.Unmap().IsLoopback()
 }
 
-// VerifiesServers reports whether the TLS settings verify a certificate on the server port.
-func (c *Config) VerifiesServers() bool {
-	return c.TLS.Internal.VerifyIncoming || c.TLS.Internal.VerifyOutgoing
-}
+// VerifiesServers reports whether this agent verifies the certificates of servers. verify_incoming
+// does not suffice, because the leader opens the connections over which it sends the data.
+func (c *Config) VerifiesServers() bool { return c.TLS.Internal.VerifyOutgoing }
 
 // serverCredential rejects a server that lacks a credential and needs other servers, and warns if
 // the server can work alone. The agent checks again at its start, when it knows its Raft peers.

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"context"
+
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 )
@@ -19,6 +21,30 @@ func (s *Store) MayOperate(token string, changes bool) error {
 // MayReplace returns an error unless token may save or restore a snapshot of the whole state. That
 // requires the permission to write ACL tokens, because the state contains all tokens.
 func (s *Store) MayReplace(token string) error { return s.mayApply(token, &acl.SetToken{}) }
+
+// ScreenOperate is the check of a follower before it forwards a change of the Raft configuration; see
+// [Store.screen].
+func (s *Store) ScreenOperate(ctx context.Context, token string) error {
+	return s.screenAs(ctx, token, &state.SetAutopilot{})
+}
+
+// ScreenReplace is the same for a restore.
+func (s *Store) ScreenReplace(ctx context.Context, token string) error {
+	return s.screenAs(ctx, token, &acl.SetToken{})
+}
+
+func (s *Store) screenAs(ctx context.Context, token string, cmd any) error {
+	held, cancel := context.WithTimeout(ctx, s.Hold)
+	defer cancel()
+	denial, err := s.screen(held, request{token: token, cmd: cmd}, false)
+	if err != nil {
+		return contextErrorOr(ctx, Because(err))
+	}
+	if denial != nil {
+		_, err = denial.Split()
+	}
+	return err
+}
 
 func (s *Store) mayApply(token string, cmd any) error {
 	refusal := s.Enforcer.Write(s.Machine.View(), token, cmd)

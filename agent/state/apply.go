@@ -174,7 +174,7 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 	if raisesProtocol {
 		tx.recordProtocol(format)
 	}
-	if tx.version >= DeletionsVersion {
+	if tx.version >= TokenRecordsVersion {
 		tx.recordDeletions()
 	}
 	m.hashes.add(l.Index, tx.sum())

@@ -41,7 +41,7 @@ var aclDomain = domain{
 		row[acl.AuthMethod]{kind: 84, since: 3, name: "ACLAuthMethod"},
 		row[acl.BindingRule]{kind: 85, since: 3, name: "ACLBindingRule"},
 		row[acl.DeletedToken]{
-			kind: 86, since: DeletionsVersion, name: "ACLDeletedToken",
+			kind: 86, since: TokenRecordsVersion, name: "ACLDeletedToken",
 			indexes: func(*acl.DeletedToken) int { return indexEntries(2, 2*sha256.Size) },
 		},
 	},
@@ -237,24 +237,12 @@ func (v *View) aclCluster() string {
 }
 
 func (tx *Txn) setBindingRule(c *acl.SetBindingRule) Result {
-	if tx.version < DeletionsVersion { // the leaders of earlier releases did not check the rule
+	if tx.version < TokenRecordsVersion { // the leaders of earlier releases did not check the rule
 		if err := tx.base.ACL.CheckBindingRule(&c.Rule); err != nil {
 			return outcome(err)
 		}
 	}
 	return aclResult(tx.ACL().SetBindingRule(c))
-}
-
-// prefersProtocol14 reports whether a command has a better effect under protocol 14: it records the
-// deletion of tokens, or stores a binding rule without parsing its selector.
-func prefersProtocol14(cmd any) bool {
-	switch c := cmd.(type) {
-	case *acl.DeleteToken, *acl.Logout, *acl.DeleteAuthMethod, *acl.SetBindingRule:
-		return true
-	case *acl.Replicate:
-		return len(c.Import.DeleteTokens) > 0
-	}
-	return false
 }
 
 // aclResult returns the result of a command that wrote an ACL object.

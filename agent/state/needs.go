@@ -62,9 +62,9 @@ const (
 	// portsVersion introduced named ports.
 	portsVersion = 13
 
-	// DeletionsVersion introduced [acl.DeletedToken] rows, restores that keep traffic policies, and
-	// binding rules that only the leader checks.
-	DeletionsVersion = 14
+	// TokenRecordsVersion introduced [acl.DeletedToken] rows, restores that keep traffic policies,
+	// binding rules that only the leader checks, and [health.UnchangedPrefix].
+	TokenRecordsVersion = 14
 )
 
 // Need is the minimum protocol version of a kind of command or row.

@@ -62,7 +62,7 @@ func (tx *Txn) fork(b basis, now time.Time) {
 		protocol = portsVersion
 	}
 	if tx.base.ACL.HasDeletions() {
-		protocol = DeletionsVersion
+		protocol = TokenRecordsVersion
 	}
 	tx.recordProtocol(protocol)
 	tx.restore().basis.Set("", &b)

@@ -14,7 +14,10 @@ import (
 
 // fieldsWithoutProtocol lists the unreleased fields that need no newer protocol, as in
 // "command 17 Prefix", each with the reason why an older server may ignore the field.
-var fieldsWithoutProtocol = map[string]string{}
+var fieldsWithoutProtocol = map[string]string{
+	"command 2 Unchanged.Prefix": "all servers ignore the field before protocol 14",
+	"command 2 Unchanged.Since":  "all servers ignore the field before protocol 14",
+}
 
 // An older server ignores a field that it does not know, and its state then differs from that of
 // the other servers. A field that no release has must therefore require an unreleased protocol

@@ -217,22 +217,33 @@ func (k *registrationKeeper) keepDrains() {
 // keepPolicies copies the current traffic policies into the snapshot, and removes the snapshot's
 // policies that have been deleted since. Otherwise a restore could send traffic to a standby, or
 // select an instance that no longer exists.
+//
+// The current policies can be older than the snapshot's, after an earlier restore or after the servers'
+// disks were reverted. The snapshot's policy then stays, for the same reason.
 func (k *registrationKeeper) keepPolicies() {
 	replace := func(service string, next *health.TrafficPolicy) {
 		if _, changed := k.Health().ReplaceTrafficPolicy(service, next, nil); changed {
 			k.count.ChangesPolicies = true
 		}
 	}
-	old, _ := k.base.Health.TrafficPolicies(nil)
+	old, oldIndex := k.base.Health.TrafficPolicies(nil)
+	current, currentIndex := k.current.Health.TrafficPolicies(nil)
 	for _, p := range old {
-		// A policy above the current index was lost, for example with the servers' disks.
-		if now, _ := k.current.Health.TrafficPolicy(p.Service, nil); now == nil && p.CreateIndex <= k.current.Index && k.descendsFrom(p.CreateIndex) {
+		if now, _ := k.current.Health.TrafficPolicy(p.Service, nil); now == nil && currentIndex > oldIndex && k.descendsFrom(p.CreateIndex) {
 			replace(p.Service, nil)
 			k.count.OmittedPolicies = append(k.count.OmittedPolicies, p.Service)
 		}
 	}
-	current, _ := k.current.Health.TrafficPolicies(nil)
+	isOlder := func(p, saved *health.TrafficPolicy) bool {
+		if k.sameCluster || k.ofPredecessor {
+			return p.ModifyIndex < saved.ModifyIndex
+		}
+		return p.ModifyIndex < k.current.restored // p itself comes from a snapshot
+	}
 	for _, p := range current {
+		if saved, _ := k.base.Health.TrafficPolicy(p.Service, nil); saved != nil && isOlder(p, saved) {
+			continue
+		}
 		replace(p.Service, p)
 		k.count.Policies = append(k.count.Policies, p.Service)
 	}

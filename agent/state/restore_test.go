@@ -29,7 +29,7 @@ type logged struct {
 	t   *testing.T
 	at  int64
 	log []*raft.Log
-	// upgrades makes do use the format of [Upgraded].
+	// upgrades makes do use the format of [View.Upgraded].
 	upgrades bool
 }
 
@@ -42,7 +42,7 @@ func (l *logged) do(cmd any) Result {
 		l.t.Fatal(err)
 	}
 	if l.upgrades {
-		data = Upgraded(data, cmd)
+		data = l.View().Upgraded(data, cmd, time.UnixMilli(l.at))
 	}
 	l.log = append(l.log, &raft.Log{Index: uint64(len(l.log) + 1), Data: data})
 	return l.Apply(l.log[len(l.log)-1]).(Result)
@@ -268,19 +268,17 @@ func TestRestoreKeepsTrafficPolicies(t *testing.T) {
 		keep             bool
 		want, wantReport string
 	}{
-		"kept":            {1, before, slices.Concat(before, after), true, "changed=2 new=2 same=1", "[changed new same] [deleted] true"},
-		"discarded":       {1, before, slices.Concat(before, after), false, "changed=1 deleted=1 same=1", "[changed new same] [deleted] true"},
-		"unchanged":       {1, before, before, true, "changed=1 deleted=1 same=1", "[changed deleted same] [] false"},
-		"another cluster": {2, before, slices.Concat(before, after), true, "changed=2 deleted=1 new=2 same=1", "[changed new same] [] true"},
-		"lost with disks": {1, before, before[:1], true, "changed=1 deleted=1 same=1", "[changed] [] false"},
-		"the last write":  {1, before[:1], []any{before[0], &health.DeleteTrafficPolicy{Service: "changed"}}, true, "", "[] [changed] true"},
+		"kept":              {1, before, slices.Concat(before, after), true, "changed=2 new=2 same=1", "[changed new same] [deleted] true"},
+		"discarded":         {1, before, slices.Concat(before, after), false, "changed=1 deleted=1 same=1", "[changed new same] [deleted] true"},
+		"unchanged":         {1, before, before, true, "changed=1 deleted=1 same=1", "[changed deleted same] [] false"},
+		"another cluster":   {2, before, slices.Concat(before, after), true, "changed=2 deleted=1 new=2 same=1", "[changed new same] [] true"},
+		"lost with disks":   {1, before, before[:1], true, "changed=1 deleted=1 same=1", "[changed] [] false"},
+		"changed, but lost": {1, slices.Concat(before, after[:1]), before, true, "changed=2 deleted=1 same=1", "[deleted same] [] false"},
+		"the last write":    {1, before[:1], []any{before[0], &health.DeleteTrafficPolicy{Service: "changed"}}, true, "", "[] [changed] true"},
 	} {
 		saved, l := begunCluster(t, c.cluster).run(c.saved...).View().Portable(), begunCluster(t, 1).run(c.current...)
 		if _, kept := saved.Keeping(l.View()); fmt.Sprint(kept.Policies, kept.OmittedPolicies, kept.ChangesPolicies) != c.wantReport {
 			t.Errorf("%s: the preview is %+v, want %s", name, kept, c.wantReport)
-		}
-		if name == "lost with disks" {
-			continue // the upload would use the lost indexes again
 		}
 		restore := l.upload("upload", saved)
 		restore.KeepPolicies = c.keep
@@ -289,9 +287,30 @@ func TestRestoreKeepsTrafficPolicies(t *testing.T) {
 		for _, p := range policies {
 			got = append(got, fmt.Sprint(p.Service, "=", p.MinHealthyPercent))
 		}
-		if strings.Join(got, " ") != c.want || (l.View().Protocol() == DeletionsVersion) != c.keep {
+		if strings.Join(got, " ") != c.want || (l.View().Protocol() == TokenRecordsVersion) != c.keep {
 			t.Errorf("%s: got %v under protocol %d, want %s", name, got, l.View().Protocol(), c.want)
 		}
 		l.checkRestarts()
+	}
+}
+
+func TestRestoreReplacesPoliciesOfAnOlderSnapshot(t *testing.T) {
+	set := func(percent int) *health.SetTrafficPolicy {
+		return &health.SetTrafficPolicy{Policy: health.TrafficPolicy{Service: "db", MinHealthyPercent: percent}}
+	}
+	for _, sameCluster := range []bool{true, false} {
+		for _, first := range [][]any{nil, {set(1)}} {
+			source := begunCluster(t, 1).run(first...)
+			older := source.View().Portable()
+			newer, l := source.run(set(2)).View().Portable(), source
+			if !sameCluster {
+				l = begunCluster(t, 2)
+			}
+			restore := l.run(l.upload("older", older)).upload("newer", newer)
+			restore.KeepPolicies = true
+			if p, _ := l.run(restore).View().Health.TrafficPolicy("db", nil); p == nil || p.MinHealthyPercent != 2 {
+				t.Errorf("same cluster: %t, older policies: %d: got %+v", sameCluster, len(first), p)
+			}
+		}
 	}
 }

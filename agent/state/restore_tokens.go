@@ -61,7 +61,7 @@ var errManagerDeleted = &mvcc.Error{Code: mvcc.NotReady,
 // keepDeletions is the part of a [Restore] that keeps the records of the replaced state old. The
 // leader has already omitted the deleted tokens, except for those deleted during the upload.
 func (tx *Txn) keepDeletions(old *View, revive bool) error {
-	if old.ACL.HasDeletions() && tx.ACL().InheritDeletions(old.ACL, revive) {
+	if old.ACL.HasDeletions() && tx.ACL().InheritDeletions(old.ACL, revive, tx.at*1e6) {
 		return errManagerDeleted
 	}
 	return nil

@@ -119,7 +119,7 @@ func TestDeletionsRaiseTheProtocol(t *testing.T) {
 		t.Errorf("an earlier or a refused deletion has recorded protocol %d, or a token", l.View().Protocol())
 	}
 	saved := l.revoke("b").View().Portable()
-	if recovered := saved.RecoveringAt(1, time.Now()); l.View().Protocol() != DeletionsVersion || recovered.Protocol() != DeletionsVersion {
+	if recovered := saved.RecoveringAt(1, time.Now()); l.View().Protocol() != TokenRecordsVersion || recovered.Protocol() != TokenRecordsVersion {
 		t.Errorf("the protocol is %d, and %d after a recovery", l.View().Protocol(), recovered.Protocol())
 	}
 	if needed, _ := saved.WithTokenEdits(TokenEdits{}).MinProtocol(); needed > PreviousVersion {
@@ -139,5 +139,22 @@ func TestOnlyTheLeaderChecksABindingRule(t *testing.T) {
 	}
 	if r := l.do14(rule); !r.OK {
 		t.Errorf("an entry of protocol 14 does not store the rule: %v", r.Err)
+	}
+}
+
+func TestExpiredTokens(t *testing.T) {
+	l := begunCluster(t, 1).run(acl.NewInstall(1, nil))
+	root, expiring := grant("root"), grant("a")
+	root.Token.ExpiresAt, expiring.Token.ExpiresAt = (l.at+1000)*1e6, (l.at+1000)*1e6
+	saved := l.run(root, expiring).View().Portable()
+	replicate := &acl.Replicate{Import: acl.Import{DeleteTokens: []string{"a"}}}
+	for after, want := range map[int64]bool{0: true, 2000: false} {
+		if got := l.View().Upgraded(mustEncode(t, replicate), replicate, time.UnixMilli(l.at+after)) != nil; got != want {
+			t.Errorf("after %d ms, a replicated deletion needs protocol 14: %t", after, got)
+		}
+	}
+	l.revoke("root").at += 2000
+	if r := l.do(l.prepareRestore(saved, false)); !r.OK {
+		t.Errorf("a deleted management token that has expired prevents the restore: %v", r.Err)
 	}
 }

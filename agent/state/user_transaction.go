@@ -30,6 +30,9 @@ func (tx *Txn) transact(t *health.Transaction, budget *repeatBudget) (*health.Ou
 }
 
 func (tx *Txn) applyTransaction(t *health.Transaction) Result {
+	if u := t.Unchanged; u != nil && tx.version >= TokenRecordsVersion && max(tx.base.KV.Index(u.Prefix, nil), tx.base.restored) > u.Since {
+		return Result{Txn: &health.Outcome{Errors: []health.TxnError{{Text: fmt.Sprintf("the prefix %.256q has changed since index %d", u.Prefix, u.Since)}}}}
+	}
 	out, _ := tx.transact(t, nil) // admitTransaction has already checked the budget
 	return Result{OK: len(out.Errors) == 0, Txn: out}
 }

@@ -365,3 +365,27 @@ func TestRefusedTransactionInABatchLeavesTheOthers(t *testing.T) {
 	alone.ApplyBatch(good)
 	mustEqual(t, "with a refused transaction between", m.View(), alone.View())
 }
+
+func TestTransactionOnAnUnchangedPrefix(t *testing.T) {
+	for name, c := range map[string]struct {
+		change any
+		want   bool
+	}{
+		"another prefix": {&kv.Set{Key: "q/a"}, true},
+		"a new key":      {&kv.Set{Key: "p/b"}, false},
+		"a deletion":     {&kv.Delete{Key: "p/a"}, false},
+		"a restore":      {&Restore{}, false},
+	} {
+		l := begunCluster(t, 1).run(&kv.Set{Key: "p/a"})
+		write := &health.Transaction{
+			Ops:       []health.TxnOp{{KV: &kv.TxnOp{Verb: kv.VerbSet, Key: "p/c"}}},
+			Unchanged: &health.UnchangedPrefix{Prefix: "p/", Since: l.View().Index},
+		}
+		if r := l.run(c.change).do14(write); r.OK != c.want {
+			t.Errorf("%s: got %+v", name, r.Txn)
+		}
+		if !c.want && !l.do(write).OK {
+			t.Errorf("%s: the condition counts while servers of protocol 13 ignore it", name)
+		}
+	}
+}

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -36,7 +35,7 @@ const (
 )
 
 // versionOfFormat is the protocol version that an entry in a format requires and records.
-var versionOfFormat = [256]uint8{formatProtocol13: portsVersion, formatProtocol14: DeletionsVersion}
+var versionOfFormat = [256]uint8{formatProtocol13: portsVersion, formatProtocol14: TokenRecordsVersion}
 
 // formatVersion returns the protocol version of a log entry's format, or zero if it has none.
 func formatVersion(entry []byte) int {
@@ -44,18 +43,6 @@ func formatVersion(entry []byte) int {
 		return 0
 	}
 	return int(versionOfFormat[entry[1]])
-}
-
-// Upgraded returns a copy of cmd's log entry in the newest format, if the command has a better effect
-// in that format. Otherwise it returns nil. The leader proposes the copy if all servers support it.
-// The command thus works during an upgrade too, and a cluster without such commands can roll back.
-func Upgraded(entry []byte, cmd any) []byte {
-	if !prefersProtocol14(cmd) {
-		return nil
-	}
-	entry = bytes.Clone(entry)
-	entry[1] = formatProtocol14
-	return entry
 }
 
 // formatOf returns the format of a command's log entry.

@@ -2,6 +2,7 @@ package acl
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/muster-sd/muster/internal/mvcc"
 )
@@ -54,6 +55,14 @@ func (t *Table) Deletion(s Secret) *DeletedToken {
 // HasDeletions reports whether the table records the deletion of any token.
 func (t *Table) HasDeletions() bool { return t.deleted.Len() > 0 }
 
+// HasUnexpired reports whether one of the accessors belongs to a token that is valid at the time now.
+func (t *Table) HasUnexpired(now int64, accessors ...string) bool {
+	return slices.ContainsFunc(accessors, func(accessor string) bool {
+		token, ok := t.tokens.Get(accessor, nil)
+		return ok && !token.Expired(now)
+	})
+}
+
 // RecordDeletions updates the records for the tokens that the changes of one command create,
 // replace or delete. now is the command's time in Unix nanoseconds. An expired token gets no record,
 // because it is invalid in every snapshot.
@@ -99,8 +108,8 @@ func (x *Txn) DropDeletions() {
 
 // InheritDeletions copies the records of current into a transaction on a snapshot. If the snapshot
 // has a token that current has deleted, revive decides whether the token or the record remains. The
-// result reports whether a token of [RankManagement] was removed.
-func (x *Txn) InheritDeletions(current *Table, revive bool) (removesManager bool) {
+// result reports whether it has removed a token of [RankManagement] that is valid at the time now.
+func (x *Txn) InheritDeletions(current *Table, revive bool, now int64) (removesManager bool) {
 	for digest, d := range current.deleted.Prefix("", nil) {
 		t, exists := x.secrets.Get(digest)
 		if exists && revive {
@@ -108,7 +117,7 @@ func (x *Txn) InheritDeletions(current *Table, revive bool) (removesManager bool
 		}
 		if exists {
 			x.putToken(t.Accessor, nil)
-			removesManager = removesManager || d.Rank == RankManagement
+			removesManager = removesManager || (d.Rank == RankManagement && !t.Expired(now))
 		}
 		x.putDeletion(digest, d)
 	}

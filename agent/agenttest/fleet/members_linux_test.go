@@ -76,7 +76,7 @@ func memberState(unsynced bool) []byte {
 	encoder.MustEncode(struct{ Nodes int }{*agents})
 	for i := range *agents {
 		node := nodeOf(i)
-		tags := map[string]string{"role": gossip.RoleClient, "dc": "dc1", "id": node.ID, "vsn": "2", "vsn_min": "2", "vsn_max": "3", version.ConsumersTag: "1", version.Tag: version.Muster}
+		tags := map[string]string{"role": gossip.RoleClient, "dc": "dc1", "id": node.ID, "vsn": "2", "vsn_min": "2", "vsn_max": "3", version.Tag: version.Muster}
 		if unsynced {
 			tags[gossip.UnsyncedTag] = "1"
 		}

@@ -70,7 +70,7 @@ func (h *history) settings(server bool) (hcl []string) {
 		if server {
 			tokens += ` initial_management = "T" etcd = "T" zookeeper = "T"`
 		}
-		hcl = append(hcl, `acl { enabled = true default_policy = "deny" tokens { `+strings.ReplaceAll(tokens, "T", managementToken)+` } }`)
+		hcl = append(hcl, "encrypt_verify_incoming = false", `acl { enabled = true default_policy = "deny" tokens { `+strings.ReplaceAll(tokens, "T", managementToken)+` } }`)
 	}
 	if server && h.with[withFastTimers] {
 		hcl = append(hcl, `performance { leave_drain_time = "100ms" } autopilot { server_stabilization_time = "1s" }`)

@@ -57,10 +57,17 @@ func (r *Enforcer) Denial(v *state.View, token string, cmd any, tokenOnly bool) 
 		return nil
 	}
 	found, err := r.caller(v, token)
-	if err == nil && (!tokenOnly || found.Accessor == acl.AnonymousAccessor) {
-		err = rule.write(&writer{caller: found, rights: r, view: v}, cmd)
+	if err != nil {
+		// If the primary datacenter is down, the leader may still have the token in its cache.
+		if _, isUnknown := errors.AsType[acl.UnresolvedError](err); isUnknown || mvcc.CodeOf(err) != mvcc.Denied {
+			return nil
+		}
+		return refused(err)
 	}
-	if _, inTxn := errors.AsType[deniedOperations](err); inTxn || (err != nil && mvcc.CodeOf(err) == mvcc.Denied) {
+	if tokenOnly && found.Accessor != acl.AnonymousAccessor {
+		return nil
+	}
+	if err := rule.write(&writer{caller: found, rights: r, view: v}, cmd); err != nil {
 		return refused(err)
 	}
 	return nil

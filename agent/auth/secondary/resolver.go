@@ -121,8 +121,8 @@ func (r *Resolver) find(token string) (*acl.Authorizer, error) {
 		// primary that was never reached is probably misconfigured rather than down.
 		return r.allowAll, nil
 	}
-	return nil, &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf(
-		"Permission denied: token with AccessorID '%s' lacks permission: %v", downAccessor, r.remoteError(pending.err))}
+	return nil, acl.UnresolvedError{Denial: &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf(
+		"Permission denied: token with AccessorID '%s' lacks permission: %v", downAccessor, r.remoteError(pending.err))}}
 }
 
 // Cached returns the permissions that Resolve last returned for a token if they are still usable,

@@ -87,6 +87,11 @@ func (s *Server) operate(ctx context.Context, op operation) (out []byte, err err
 // operation could otherwise remain unknown.
 func (s *Server) relay(ctx context.Context, op operation) (out []byte, retry bool, err error) {
 	m := op.method()
+	if m.Kind == method.Change {
+		if err := s.Replica.ScreenOperate(ctx, op.caller.Token); err != nil {
+			return nil, false, err
+		}
+	}
 	id, err := s.Replica.LivingLeader()
 	if err != nil {
 		return nil, m.Kind.Retry(err), err

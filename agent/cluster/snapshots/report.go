@@ -21,11 +21,13 @@ func (a *Manager) plan(view *state.View, keep, revive bool, report *apitype.Rest
 		report.KeptPolicies, report.KeptPolicyCount = listNames(kept.Policies)
 		report.OmittedPolicies, report.OmittedPolicyCount = listNames(kept.OmittedPolicies)
 	}
-	if err := a.Replica.CheckVersion(restore); err != nil {
-		if kept.ChangesPolicies {
+	switch {
+	case kept.ChangesPolicies:
+		if err := a.Replica.CheckVersion(restore); err != nil {
 			return nil, &mvcc.Error{Code: mvcc.CodeOf(err), Text: fmt.Sprintf(
 				"cannot keep the current traffic policies: %v; finish the upgrade, or use -discard-registrations (?discard-registrations in the HTTP API)", err)}
 		}
+	case a.RequireVersion != nil && a.RequireVersion(state.TokenRecordsVersion) != nil:
 		// Neither field would change the result, because no deletion has been recorded yet either.
 		restore.KeepPolicies, restore.ReviveTokens = false, false
 	}

@@ -58,6 +58,11 @@ func (a *Manager) Restore(ctx context.Context, w mvcc.WriteOptions, r io.Reader,
 		return apitype.RestoreReport{}, err
 	}
 	defer file.drop()
+	if a.Replica != nil {
+		if err := a.Replica.ScreenReplace(ctx, o.token); err != nil {
+			return apitype.RestoreReport{}, err
+		}
+	}
 	return a.restoreOnLeader(ctx, file, o)
 }
 
@@ -213,6 +218,7 @@ func (a *Manager) restore(ctx context.Context, file spooled, o request) (report 
 		return report, invalid(err)
 	}
 	own, theirs, isOwn := a.Replica.Machine.View().Cluster(), view.Cluster(), a.Replica.Machine.View().Owns(view)
+	// A staging cluster deletes the tokens of each snapshot from production, but needs them first.
 	revive := o.ReviveTokens || !isOwn
 	view = a.planTokens(view.Portable(), o.token, revive, &report)
 	if err := a.admitStores(view, o.DiscardStores); err != nil {

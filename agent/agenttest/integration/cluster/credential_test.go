@@ -35,7 +35,7 @@ func TestServerWithoutCredentialStaysAlone(t *testing.T) {
 func TestFollowersApplyTheirOwnRules(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 0, integration.DefaultDeny()...)
-		open := c.Followers()[0]
+		saved, open := saveArchive(t, c, c.Leader()), c.Followers()[0]
 		open.Renew(agenttest.HCL(`acl { enabled = false }`))
 		c.Eventually("the server without ACLs leads", func() error {
 			if c.Leader() == open {
@@ -45,9 +45,13 @@ func TestFollowersApplyTheirOwnRules(t *testing.T) {
 			return fmt.Errorf("%s, %v", body, err)
 		})
 		for i, follower := range c.Followers() {
-			for _, request := range [][2]string{{"/v1/kv/k", "bad"}, {"/v1/txn", `[{"KV": {"Verb": "set", "Key": "k"}}]`}} {
+			for _, request := range [][2]string{
+				{"PUT /v1/kv/k", "bad"}, {"PUT /v1/txn", `[{"KV": {"Verb": "set", "Key": "k"}}]`},
+				{"PUT /v1/snapshot", saved}, {"POST /v1/operator/raft/transfer-leader", ""},
+			} {
+				method, path, _ := strings.Cut(request[0], " ")
 				for _, token := range []string{"anonymous", integration.UUID(9)} {
-					status, body, err := follower.Do(t.Context(), http.MethodPut, request[0]+"?token="+token, strings.NewReader(request[1]))
+					status, body, err := follower.Do(t.Context(), method, path+"?token="+token, strings.NewReader(request[1]))
 					if status != http.StatusForbidden && status != http.StatusConflict {
 						t.Errorf("%s with the token %s: got %d %s, %v", request[0], token, status, body, err)
 					}

@@ -201,7 +201,7 @@ func TestDemo(t *testing.T) {
 	for _, step := range steps[1:] {
 		h.expect(step[1], func(output string) bool { return sameLines(output, step[2]) })
 	}
-	printed := regexp.MustCompile(`(?m)^  (\S.*\S) +# `).FindAllStringSubmatch(demo.Output(), -1)
+	printed := regexp.MustCompile(`(?m)^  ((?:bin/muster|dig|curl) .*)$`).FindAllStringSubmatch(demo.Output(), -1)
 	if len(printed) == 0 {
 		t.Error("the demo suggests no commands")
 	}
