@@ -81,10 +81,10 @@ func (c *call) jsonBody() ([]byte, error) {
 // It uses encoding/json, although responses are encoded with encoding/json/v2, because clients
 // compare the error messages of the older package.
 func (c *call) decodeJSON(failed string, text []byte, v any) error {
-	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
-		return badRequest("%sthe body is encoded as UTF-16; send it as UTF-8", failed)
+	text, err := asUTF8(failed, text)
+	if err != nil {
+		return err
 	}
-	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	length, decoded, err := checkElements(text)
 	if _, txn := v.(*TxnOps); txn && length > maxTxnOps {
 		return tooLarge("Transaction contains too many operations (%d > %d)", length, maxTxnOps)
@@ -101,6 +101,14 @@ func (c *call) decodeJSON(failed string, text []byte, v any) error {
 		return badRequest("%s%v", failed, jsonfault.Explain(err, text))
 	}
 	return nil
+}
+
+// asUTF8 returns a body without its byte-order mark. failed begins the error for UTF-16.
+func asUTF8(failed string, text []byte) ([]byte, error) {
+	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
+		return nil, badRequest("%sthe body is encoded as UTF-16; send it as UTF-8", failed)
+	}
+	return bytes.TrimPrefix(text, []byte("\ufeff")), nil
 }
 
 // hintTenancy rewrites the error for an unknown Namespace or Partition field to name the

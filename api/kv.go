@@ -100,6 +100,9 @@ func listEntries(c *call) (any, error) {
 	if len(list) == 0 {
 		return absent{}, nil
 	}
+	if c.has("show-ttl") {
+		return lazily(list, newEntryWithTTL, nil), nil
+	}
 	return entries(list), nil
 }
 

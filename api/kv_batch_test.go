@@ -92,3 +92,14 @@ func FuzzDecodeBatch(f *testing.F) {
 		}
 	})
 }
+
+func TestBatchAcceptsTheJSONOfATransaction(t *testing.T) {
+	for _, body := range []string{
+		`[{"Verb": "set", "Value": "b25l\nb25l"}]`, `[{"verb": "set", "value": "b25lb25l\r\n", "Flags": null}]`,
+		"\ufeff" + `[{"Verb": "cas", "Verb": "set", "Value": "b25lb25l"}]`,
+	} {
+		if ops, err := decodeBatch([]byte(body)); err != nil || len(ops) != 1 || ops[0].Verb != "set" || string(ops[0].Value) != "oneone" {
+			t.Errorf("%q: got %+v, %v", body, ops, err)
+		}
+	}
+}

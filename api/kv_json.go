@@ -71,3 +71,18 @@ func appendText(b []byte, s string) []byte {
 	}
 	return append(append(append(b, '"'), s...), '"')
 }
+
+// entryWithTTL is an entry of a list with ?show-ttl. Other lists lack the field, because some clients
+// of Consul reject a field that they do not know.
+type entryWithTTL struct {
+	entry
+	TTL string `json:",omitempty"`
+}
+
+func newEntryWithTTL(e *kv.Entry) entryWithTTL {
+	out := entryWithTTL{entry: newEntry(e)}
+	if e.TTL != 0 {
+		out.TTL = e.TTL.String()
+	}
+	return out
+}

@@ -20,9 +20,8 @@ const EmptyPrefixIndex = 1
 type KVBatch struct {
 	// Prefix is a prefix that all keys of the operations have. It may be empty.
 	Prefix string
-	// Index, unless it is zero, is the index that a list of the prefix must still have just before
-	// the write. Use [EmptyPrefixIndex] for a prefix without keys. Only the conditions of the
-	// operations are checked atomically with the write.
+	// Index, unless it is zero, is the index that a list of the prefix must still have at the
+	// write. Use [EmptyPrefixIndex] for a prefix without keys.
 	Index uint64
 	Ops   []KVBatchOp
 }
@@ -47,6 +46,8 @@ type KVBatchLimits struct {
 	// Readable is true if no ACL rule hides a part of the prefix from the token. For another
 	// datacenter, also check that a list of the prefix was not filtered.
 	Readable bool
+	// UnreadablePrefixes and UnreadableKeys name the hidden parts. They are empty for another datacenter.
+	UnreadablePrefixes, UnreadableKeys []string `json:",omitempty"`
 }
 
 func batchPath(prefix string) string { return "/v1/kv-batch/" + (&url.URL{Path: prefix}).EscapedPath() }
