@@ -130,12 +130,13 @@ func equalTemplated(a, b []acl.TemplatedPolicy) bool {
 }
 
 func TestWarnings(t *testing.T) {
-	lines := []string{`# comment`, `keys "a" { policy = "deny" }`, `operator = ""`, `service "a" { policy = "read"`, `intentions = "deny"`, `key "b" { policy = "deny" } }`}
+	lines := []string{`# comment`, `keys "a" { policy = "deny" }`, `operator = ""`, `service "a" { policy = "read"`, `intentions = "deny"`, `key "b" { policy = "deny" } }`,
+		`key "c/*" { policy = "deny" }`, `key "*/d" { policy = "deny" }`}
 	want := []string{
 		`"keys" (line 2:1) is ignored: it is not a known resource type`,
 		`"operator" (line 3:1) is ignored: its value is empty`,
-		`"intentions" (line 5:1) is ignored: the service mesh is not supported`,
 		`"key" (line 6:1) is ignored: only "policy" is supported inside a rule`,
+		`"c/*" (line 7:5) has no effect on other names, because rules have no wildcards: use key_prefix without the *`,
 	}
 	for _, ending := range []string{"\n", "\r\n", "\r"} {
 		text := strings.Join(lines, ending)

@@ -82,6 +82,9 @@ func completeFlag(completer *valueCompleter, word string) []candidate {
 	}
 	var found []candidate
 	completer.flags.VisitAll(func(f *flag.Flag) {
+		if _, ignored := f.Value.(ignoredFlag); ignored {
+			return
+		}
 		_, usage := flag.UnquoteUsage(f)
 		end := "="
 		if isBoolFlag(f) {

@@ -111,6 +111,27 @@ func (c *Connection) DefineServer(flags *flag.FlagSet) {
 	flags.Var(&c.ignored, "namespace", "A namespace `name`. Accepted for Consul compatibility and ignored.")
 }
 
+// DefineDatacenter is like [Connection.DefineServer], for a command that needs current data. Such a
+// command accepts the other two flags, but ignores them, and its help does not list them.
+func (c *Connection) DefineDatacenter(flags *flag.FlagSet) {
+	all := flag.NewFlagSet("", flag.ContinueOnError)
+	c.DefineServer(all)
+	all.VisitAll(func(f *flag.Flag) {
+		if f.Name != "datacenter" {
+			f.Value = ignoredFlag{isBoolFlag(f)}
+		}
+		flags.Var(f.Value, f.Name, f.Usage)
+	})
+}
+
+// ignoredFlag is the value of a flag that has no effect.
+type ignoredFlag struct{ isBool bool }
+
+func (ignoredFlag) String() string     { return "" }
+func (ignoredFlag) Set(string) error   { return nil }
+func (f ignoredFlag) IsBoolFlag() bool { return f.isBool }
+func (ignoredFlag) shared()            {}
+
 // QueryOptions returns the options for a read.
 func (c *Connection) QueryOptions() *api.QueryOptions {
 	return &api.QueryOptions{AllowStale: bool(c.Stale)}

@@ -108,6 +108,8 @@ func (c *Command) listFlags(w io.Writer, flags *flag.FlagSet) {
 	flags.VisitAll(func(f *flag.Flag) {
 		heading := ""
 		switch value := f.Value.(type) {
+		case ignoredFlag:
+			return
 		case sharedFlag:
 			heading, anchor = "Connection flags", "connection-flags"
 		case groupedFlag:

@@ -1,6 +1,8 @@
 package aclcmd
 
 import (
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -39,6 +41,9 @@ func TestApplyPolicies(t *testing.T) {
 		{"x.hcl", `key_prefx "" { policy = "read" }`, `"key_prefx" (line 1:1) is ignored`},
 		{"x.hcl", `key_prefix "" {`, "Failed to parse"},
 		{"x y.hcl", read, "invalid Name"},
+		{"x.hcl", "\ufeff\r\n", "the file is empty"},
+		{"x.hcl", `key_prefix "a/*" { policy = "deny" }`, "rules have no wildcards"},
+		{"web.json", "{}", `define the policy "web"`},
 		{"x.txt", read, "must be named NAME.hcl"},
 		{"web.hcl", read, `define the policy "web"`},
 		{"Web.hcl", read, `define the policy "Web"`},
@@ -48,10 +53,10 @@ func TestApplyPolicies(t *testing.T) {
 	}
 	changes := clitest.Lines("create    db", "--- db (absent)", "+++ db.hcl", "@@ -0,0 +1,1 @@", "+"+read,
 		"update    web", "--- web (stored)", "+++ web.hcl", "@@ -1,1 +1,1 @@", "-"+read, "+"+write)
-	policy("apply", "-dry-run", ".").Check(t, clitest.Want{Out: changes + "Dry run: no policy was changed.\n"})
-	policy("apply", ".").Check(t, clitest.Want{Out: changes})
+	policy("apply", "-dry-run", ".").Check(t, clitest.Want{Out: changes + "Dry run: no policy was changed.\n", Err: `Skipped "README.md": the name is not NAME.hcl or NAME.json`})
+	policy("apply", ".").Check(t, clitest.Want{Out: changes, Err: `Skipped ".#web.hcl": the name begins with a dot`})
 	first := stored()
-	policy("apply", ".", "."+string(filepath.Separator)+"web.hcl").Check(t, clitest.Want{Out: "unchanged db\nunchanged web\n"})
+	policy("apply", ".", "."+string(filepath.Separator)+"web.hcl").Check(t, clitest.Want{Out: "unchanged db\nunchanged web\n", Err: "Skipped"})
 	if p := stored(); p.ModifyIndex != first.ModifyIndex || p.Rules != write || p.Description != "kept" || strings.Join(p.Datacenters, ",") != "dc1" {
 		t.Errorf("the policy is %+v, and had the index %d", p, first.ModifyIndex)
 	}
@@ -87,5 +92,22 @@ func TestApplyManyPolicies(t *testing.T) {
 	runLine("", "acl", "token", "create", "-http-addr="+a.HTTP, "-token="+secret, "-secret="+own, "-policy-name=a", "-policy-name=b")
 	if got := apply(own, `operator = "read"`); strings.Count(got.Err, `takes acl = "write"`) != 1 {
 		t.Errorf("got %+v, want one warning", got)
+	}
+}
+
+func TestPolicyFilesInSubdirectories(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const viewers = `{"service": {"web": {"policy": "read", "intentions": "read"}}}`
+	if err := errors.Join(os.MkdirAll("policies/team", 0o700), os.WriteFile("policies/team/viewers.json", []byte(viewers), 0o600), os.WriteFile("token", []byte("s3cret"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if changes, err := readPolicyFiles(io.Discard, []string{"policies"}); err != nil || len(changes) != 1 || changes[0].Name != "viewers" || changes[0].policy.Rules != viewers {
+		t.Errorf("got %+v, %v", changes, err)
+	}
+	if err := os.Symlink("../token", "policies/other.hcl"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readPolicyFiles(io.Discard, []string{"policies"}); err == nil || !strings.Contains(err.Error(), "leads out of the directory") {
+		t.Errorf("got %v", err)
 	}
 }

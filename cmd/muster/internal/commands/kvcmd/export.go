@@ -35,11 +35,14 @@ func kvExportCommand() *cli.Command {
 		Summary:   "Export keys as JSON, or as files in a directory",
 		Arguments: "[PREFIX]",
 		MaxArgs:   1,
-		Details: `Exports all keys if PREFIX is omitted or "/". Locks and indexes are not exported. The
-output is streamed; if the command fails midway, the output is not valid JSON.
+		Details: `Exports all keys if PREFIX is omitted or "/". Locks, TTLs and indexes are not exported,
+and the command names the keys that are locked or will expire. The output is streamed; if
+the command fails midway, the output is not valid JSON.
 
 Exits with 1 if the token may not read all keys under PREFIX, unless the binary runs under
 the name consul. The output then contains only the readable keys.
+
+With -at, the keys are exported as they were, if the servers' history reaches back that far.
 
 With -snapshot, the keys come from a snapshot file, which is verified before any output.
 This needs no agent and no token, and ignores the connection flags.
@@ -47,10 +50,12 @@ This needs no agent and no token, and ignores the connection flags.
 With -dir, each key becomes a file for "muster kv sync", and PREFIX is always a directory.
 The directory must be new, or contain only names that begin with a dot. Flags are not
 exported. Keys that cannot be files, such as "a" beside "a/b", are named and omitted. The
-command then exits with 1, unless all those keys are empty and end with a slash.`,
+command then exits with 1, unless all those keys are excluded, or are empty and end with
+a slash.`,
 		Examples: []cli.Example{
 			{Description: "Export a prefix", Line: "muster kv export service/ > service.json"},
 			{Description: "Write one file for each key", Line: "muster kv export -dir=config service/"},
+			{Description: "Write the files of a prefix as it was at index 123", Line: "muster kv export -at=123 -dir=before service/"},
 			{Description: "Get a deleted prefix back from a backup", Line: "muster kv export -snapshot=backup.snap service/ | muster kv import -"},
 			{Description: "Copy all keys to another cluster", Line: "muster kv export | muster kv import -http-addr=192.0.2.1:8500 -"},
 		},
@@ -61,7 +66,8 @@ command then exits with 1, unless all those keys are empty and end with a slash.
 type kvExportRunner struct {
 	connection cli.Connection
 	snapshot   string
-	dir        string
+	dir, at    string
+	excluded   exclusions
 }
 
 func (r *kvExportRunner) Define(flags *flag.FlagSet) {
@@ -81,12 +87,25 @@ func (r *kvExportRunner) Define(flags *flag.FlagSet) {
 		}
 		return nil
 	})
+	flags.Func("at", "Export the keys as they were at this `version`: an index, or a time such as 2026-01-31T12:00:00Z.", func(version string) error {
+		r.at = version
+		if version == "" {
+			return errors.New("the version must not be empty")
+		}
+		return nil
+	})
+	r.excluded.define(flags)
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 }
 
 func (r *kvExportRunner) Run(streams cli.Streams, args []string) error {
-	if r.dir != "" {
+	switch {
+	case r.at != "" && r.snapshot != "":
+		return errors.New("-at cannot be combined with -snapshot, because a snapshot has no history")
+	case r.dir == "" && len(r.excluded) > 0:
+		return errors.New("-exclude requires -dir")
+	case r.dir != "":
 		return r.exportDir(streams, append(args, "/")[0])
 	}
 	prefix := ""
@@ -100,9 +119,9 @@ func (r *kvExportRunner) Run(streams cli.Streams, args []string) error {
 	out := bufio.NewWriter(streams.Out)
 	var err error
 	if r.snapshot != "" {
-		err = exportSnapshot(out, r.snapshot, streams.In, prefix)
+		err = exportSnapshot(&exportWriter{w: out, stderr: streams.Err}, r.snapshot, streams.In, prefix)
 	} else {
-		err = r.export(out, prefix)
+		err = r.export(&exportWriter{w: out, stderr: streams.Err}, prefix)
 	}
 	end()
 	if flushed := out.Flush(); err == nil {
@@ -145,23 +164,22 @@ func (r *kvExportRunner) checkComplete(prefix string) error {
 	return err
 }
 
-func (r *kvExportRunner) export(w io.Writer, prefix string) error {
-	pairs, err := r.connection.Open(context.Background(), "/v1/kv/"+cli.EscapePath(prefix), url.Values{"recurse": {""}})
+func (r *kvExportRunner) export(out *exportWriter, prefix string) error {
+	pairs, err := r.connection.Open(context.Background(), "/v1/kv/"+cli.EscapePath(prefix), listParameters(r.at))
 	var status api.StatusError
 	switch {
 	case errors.As(err, &status) && status.Code == http.StatusNotFound && status.Body == "":
-		_, err := fmt.Fprintln(w, "[]") // no matching keys
-		return err
+		return out.finish() // no matching keys
 	case err != nil:
 		return err
 	}
 	defer pairs.Close()
-	return exportPairs(w, pairs, r.checkName)
+	return exportPairs(out, pairs, r.checkName)
 }
 
 // exportSnapshot writes the keys under prefix from the snapshot file at path. The output is the
 // same as that of an export at the time when the snapshot was saved.
-func exportSnapshot(w io.Writer, path string, stdin io.Reader, prefix string) error {
+func exportSnapshot(out *exportWriter, path string, stdin io.Reader, prefix string) error {
 	// As in the HTTP API, the leading slash of the prefix is ignored if no key matches the prefix
 	// with the slash.
 	fallback := strings.TrimPrefix(prefix, "/")
@@ -174,7 +192,6 @@ func exportSnapshot(w io.Writer, path string, stdin io.Reader, prefix string) er
 	if !slices.ContainsFunc(entries, func(e *kv.Entry) bool { return strings.HasPrefix(e.Key, prefix) }) {
 		prefix = fallback
 	}
-	out := exportWriter{w: w}
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Key, prefix) {
 			continue
@@ -183,7 +200,7 @@ func exportSnapshot(w io.Writer, path string, stdin io.Reader, prefix string) er
 			return fmt.Errorf("the key %q is not valid UTF-8 and cannot be represented in JSON: "+
 				"export other prefixes, or read it with muster snapshot decode", e.Key)
 		}
-		if err := out.add(e.Key, e.Flags, e.Value); err != nil {
+		if err := out.add(storedKeyOf(e)); err != nil {
 			return err
 		}
 	}
@@ -201,30 +218,34 @@ func (r *kvExportRunner) checkName(key string) error {
 	if err != nil {
 		return err
 	}
-	if pair, err := keys.Get(key); err != nil || (pair != nil && pair.Key == key) {
+	var pairs []storedKey
+	parameters := url.Values{}
+	if r.at != "" {
+		parameters.Set("at", r.at)
+	}
+	if err := keys.Do(http.MethodGet, key, parameters, nil, &pairs); err != nil || (len(pairs) > 0 && pairs[0].Key == key) {
 		return err
 	}
 	return fmt.Errorf("the key %q is not valid UTF-8 and cannot be represented in JSON: "+
 		"rename it, export other prefixes, or save everything with muster snapshot save", key)
 }
 
-// exportPairs reads the agent's JSON list of keys from pairs, and streams it to w in the export
+// exportPairs reads the agent's JSON list of keys from pairs, and streams it to out in the export
 // format. It stops at the first key for which check returns an error.
-func exportPairs(w io.Writer, pairs io.Reader, check func(key string) error) error {
+func exportPairs(out *exportWriter, pairs io.Reader, check func(key string) error) error {
 	decoder := json.NewDecoder(pairs)
 	if err := expectDelim(decoder, '['); err != nil {
 		return err
 	}
-	out := exportWriter{w: w}
 	for decoder.More() {
-		var pair api.KVPair
+		var pair storedKey
 		if err := decoder.Decode(&pair); err != nil {
 			return unexpectedEOF(err)
 		}
 		if err := check(pair.Key); err != nil {
 			return err
 		}
-		if err := out.add(pair.Key, pair.Flags, pair.Value); err != nil {
+		if err := out.add(&pair); err != nil {
 			return err
 		}
 	}
@@ -236,12 +257,13 @@ func exportPairs(w io.Writer, pairs io.Reader, check func(key string) error) err
 
 // exportWriter writes the export format. Its output is valid JSON only after finish.
 type exportWriter struct {
-	w     io.Writer
-	begun bool
+	w, stderr io.Writer
+	begun     bool
 }
 
-func (e *exportWriter) add(key string, flags uint64, value []byte) error {
-	text, err := json.MarshalIndent(kvEntry{Key: key, Flags: flags, Value: base64.StdEncoding.EncodeToString(value)}, "\t", "\t")
+func (e *exportWriter) add(k *storedKey) error {
+	k.warnIfTransient(e.stderr)
+	text, err := json.MarshalIndent(kvEntry{Key: k.Key, Flags: k.Flags, Value: base64.StdEncoding.EncodeToString(k.Value)}, "\t", "\t")
 	if err != nil {
 		return err
 	}

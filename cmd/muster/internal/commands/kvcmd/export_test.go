@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -51,7 +52,7 @@ func TestKVExportOfNamesThatJSONCannotHold(t *testing.T) {
 		{"the character itself", clitest.Response{Body: "[" + odd + "]"}, clitest.Want{Out: "[\n\t{\n\t\t\"key\": \"a\ufffd\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"b25l\"\n\t}\n]\n"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/kv/?recurse=": {Body: "[" + odd + "]"}, "GET /v1/kv/a%EF%BF%BD": c.key})
+			stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/kv/?recurse=&show-ttl=": {Body: "[" + odd + "]"}, "GET /v1/kv/a%EF%BF%BD": c.key})
 			runLine("", "kv", "export", "-http-addr="+stub.Address()).Check(t, c.want)
 		})
 	}
@@ -65,17 +66,17 @@ func TestKVExport(t *testing.T) {
 		answer    clitest.Response
 		want      clitest.Want
 	}{
-		{"tree", []string{"app/"}, "GET /v1/kv/app/?recurse=", clitest.Response{Body: "[" + entryA + "," + entryB + "," + none + "]\n"}, clitest.Want{Out: exported}},
-		{"everything", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "[" + entryA + "," + entryB + "," + none + "]"}, clitest.Want{Out: exported}},
-		{"key with blanks and signs", []string{"a b?c%d//../e"}, "GET /v1/kv/a%20b%3Fc%25d//../e?recurse=", clitest.Response{Body: "[]"}, clitest.Want{Out: "[]\n"}},
-		{"no key", []string{"x"}, "GET /v1/kv/x?recurse=", clitest.Response{Status: 404}, clitest.Want{Out: "[]\n"}},
-		{"no key that begins with a slash", []string{"/x"}, "GET /v1/kv//x?recurse=", clitest.Response{Status: 404}, clitest.Want{Out: "[]\n"}},
-		{"no such path", []string{"x"}, "GET /v1/kv/x?recurse=", clitest.Response{Status: 404, Body: "not here"}, clitest.Want{Err: "404 (not here)", Code: 1}},
-		{"no right", nil, "GET /v1/kv/?recurse=", clitest.Response{Status: 403, Body: "Permission denied"},
+		{"tree", []string{"app/"}, "GET /v1/kv/app/?recurse=&show-ttl=", clitest.Response{Body: "[" + entryA + "," + entryB + "," + none + "]\n"}, clitest.Want{Out: exported, Err: "is locked"}},
+		{"everything", nil, "GET /v1/kv/?recurse=&show-ttl=", clitest.Response{Body: "[" + entryA + "," + entryB + "," + none + "]"}, clitest.Want{Out: exported, Err: "is locked"}},
+		{"key with blanks and signs", []string{"a b?c%d//../e"}, "GET /v1/kv/a%20b%3Fc%25d//../e?recurse=&show-ttl=", clitest.Response{Body: "[]"}, clitest.Want{Out: "[]\n"}},
+		{"no key", []string{"x"}, "GET /v1/kv/x?recurse=&show-ttl=", clitest.Response{Status: 404}, clitest.Want{Out: "[]\n"}},
+		{"no key that begins with a slash", []string{"/x"}, "GET /v1/kv//x?recurse=&show-ttl=", clitest.Response{Status: 404}, clitest.Want{Out: "[]\n"}},
+		{"no such path", []string{"x"}, "GET /v1/kv/x?recurse=&show-ttl=", clitest.Response{Status: 404, Body: "not here"}, clitest.Want{Err: "404 (not here)", Code: 1}},
+		{"no right", nil, "GET /v1/kv/?recurse=&show-ttl=", clitest.Response{Status: 403, Body: "Permission denied"},
 			clitest.Want{Err: `cannot export the keys under "": Unexpected response code: 403 (Permission denied)`, Code: 1}},
-		{"answer that is cut short", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "[" + entryA + ","},
+		{"answer that is cut short", nil, "GET /v1/kv/?recurse=&show-ttl=", clitest.Response{Body: "[" + entryA + ","},
 			clitest.Want{Out: exported[:strings.Index(exported, ",\n\t{")], Err: "unexpected end of JSON input", Code: 1}},
-		{"answer that is no list", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "{}"}, clitest.Want{Err: `expected [, got {`, Code: 1}},
+		{"answer that is no list", nil, "GET /v1/kv/?recurse=&show-ttl=", clitest.Response{Body: "{}"}, clitest.Want{Err: `expected [, got {`, Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			stub := clitest.NewAgent(t, map[string]clitest.Response{test.requested: test.answer})
@@ -194,7 +195,7 @@ func exportAll(t *testing.T, pairs []*api.KVPair) string {
 		t.Fatal(err)
 	}
 	var out strings.Builder
-	if err := exportPairs(&out, bytes.NewReader(list), func(string) error { return nil }); err != nil {
+	if err := exportPairs(&exportWriter{w: &out, stderr: io.Discard}, bytes.NewReader(list), func(string) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	return out.String()

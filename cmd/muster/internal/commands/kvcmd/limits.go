@@ -1,10 +1,6 @@
 package kvcmd
 
 const (
-	// maxDirEntries and maxDirBytes limit the files and directories that a sync reads, and the total
-	// size of those files. They stop a sync of the wrong directory before it exhausts the memory.
-	maxDirEntries = 250_000
-	maxDirBytes   = 256 << 20
 	// maxDepth is the maximum number of names in the path of a file below the directory, and
 	// maxNameBytes is the longest name that common file systems allow.
 	maxDepth     = 64

@@ -1,7 +1,6 @@
 package kvcmd
 
-// This file decides which keys can be files. An export to a directory omits the other keys, and a
-// sync must therefore not conclude from their missing files that the user wants them deleted.
+// This file decides which keys can be files.
 
 import (
 	"errors"
@@ -11,8 +10,6 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
-
-	"golang.org/x/text/unicode/norm"
 )
 
 // directoryPrefix converts an argument into a prefix that ends with a slash. The argument "/" stands
@@ -73,43 +70,20 @@ func parents(path string) iter.Seq[string] {
 	}
 }
 
-// layout has the files and directories that a set of paths needs. The value is true for a directory.
-type layout map[string]bool
-
-// newLayout returns the layout of those paths that have no [pathFault]. If a path is also the
-// directory of another path, the directory takes precedence.
-func newLayout(paths iter.Seq[string]) layout {
-	l := layout{}
+// directoriesOf returns the directories that the paths without a [pathFault] need.
+func directoriesOf(paths iter.Seq[string]) map[string]bool {
+	directories := map[string]bool{}
 	for path := range paths {
 		if pathFault(path) != "" {
 			continue
 		}
-		if !l.has(path) {
-			l[path] = false
-		}
 		for parent := range parents(path) {
-			l[parent] = true
+			directories[parent] = true
 		}
 	}
-	return l
-}
-
-func (l layout) has(path string) bool {
-	_, ok := l[path]
-	return ok
-}
-
-// fault returns the reason why one of the layout's paths cannot be a file, or "".
-func (l layout) fault(path string) string {
-	if l[path] {
-		return "other keys need a directory of this name"
-	}
-	return pathFault(path)
+	return directories
 }
 
 // textSameSpelling is the reason for a key whose file would collide with another file or directory on
 // a file system that ignores case or Unicode normalization.
 const textSameSpelling = "another name differs only in case or accents"
-
-// folded returns the same string for all names that a file system may treat as equal.
-func folded(path string) string { return strings.ToLower(norm.NFC.String(path)) }

@@ -1,7 +1,10 @@
 package kvcmd
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"strings"
 	"testing"
 
@@ -24,7 +27,7 @@ func filesOf(list string) map[string][]byte {
 func storedOf(list string) storedKeys {
 	stored := storedKeys{}
 	for path, value := range filesOf(list) {
-		stored[path] = &api.KVPair{Key: "p/" + path, Value: value, Flags: 3, ModifyIndex: 7}
+		stored[path] = &storedKey{KVPair: api.KVPair{Key: "p/" + path, Value: value, Flags: 3, ModifyIndex: 7}}
 		if string(value) == "locked" {
 			stored[path].Session = "s1"
 		}
@@ -41,20 +44,20 @@ func TestPlan(t *testing.T) {
 		{"without -delete", "a=1 b=2 c=", "b=1 c= d=1", false, "add p/a, change p/b, keep p/d"},
 		{"with -delete", "a=1", "a=1 d=1", true, "delete p/d"},
 		{"names that cannot be files", "a=1", "= ../x= .h= a=1 b/.h= b//c= d/= e\ufffd= f\x01=", true, "keep p/, keep p/../x, keep p/.h, keep p/b/.h, keep p/b//c, keep p/d/, keep p/e\ufffd, keep p/f\x01"},
-		{"a key beside a directory", "a/b=1", "a=1 a/b=1", true, "keep p/a"},
+		{"a key beside a directory", "a/b=1", "a=1 a/b=1", true, "delete p/a"},
 		{"a key beside a directory without files", "b=1", "a=1 a/.h=1 b=1", true, "delete p/a, keep p/a/.h"},
 		{"a file becomes a directory", "a/b=1", "a=1", true, "delete p/a, add p/a/b"},
 		{"a directory becomes a file", "a=1", "a/b=1", true, "add p/a, delete p/a/b"},
-		{"files that differ in case", "A=1", "A=1 a=2", true, "keep p/a"},
-		{"directories that differ in case", "A/x=1", "A/x=1 a/y=2", true, "keep p/a/y"},
+		{"files that differ in case", "A=1", "A=1 a=2", true, "delete p/a"},
+		{"directories that differ in case", "A/x=1", "A/x=1 a/y=2", true, "delete p/a/y"},
 		{"both spellings exist as directories", "A/x=1 a/y=1", "A/x=1 a/y=1 a/z=1", true, "delete p/a/z"},
-		{"files that differ in normalization", "\u00e9=1", "\u00e9=1 e\u0301=1", true, "keep p/e\u0301"},
+		{"files that differ in normalization", "\u00e9=1", "\u00e9=1 e\u0301=1", true, "delete p/e\u0301"},
 		{"a rename to another case", "A=1", "a=1", true, "add p/A, delete p/a"},
 		{"a long name", "a=1", "a=1 " + strings.Repeat("x", 256), true, "keep p/" + strings.Repeat("x", 256)},
 		{"a deep name", "a=1", "a=1 " + strings.Repeat("x/", 64) + "x", true, "keep p/" + strings.Repeat("x/", 64) + "x"},
 	} {
 		var got []string
-		for _, s := range newPlan("p/", filesOf(c.files), storedOf(c.stored), c.remove).steps {
+		for _, s := range newPlan("p/", filesOf(c.files), storedOf(c.stored), c.remove, nil).steps {
 			got = append(got, fmt.Sprint(s.action, " ", s.key))
 		}
 		if got := strings.Join(got, ", "); got != c.want {
@@ -74,7 +77,7 @@ func TestPlanOperations(t *testing.T) {
 		{"too many keys", "a b c d", "", "it would change 4 keys, and the limit is 3"},
 		{"too many bytes", "a=123456789012345678", "", "it would write 21 bytes of keys and values, and the limit is 20"},
 	} {
-		ops, err := newPlan("p/", filesOf(c.files), storedOf(c.stored), true).operations(&client.KVBatchLimits{MaxOperations: 3, MaxBytes: 20})
+		ops, err := newPlan("p/", filesOf(c.files), storedOf(c.stored), true, nil).operations(&client.KVBatchLimits{MaxOperations: 3, MaxBytes: 20})
 		var words []string
 		for _, o := range ops {
 			words = append(words, fmt.Sprintf("%s %s %d %d", o.Verb, o.Key, o.Flags, o.Index))
@@ -90,7 +93,7 @@ func TestPlanOperations(t *testing.T) {
 }
 
 func TestPlanIsApplied(t *testing.T) {
-	p := newPlan("p/", filesOf("a= b=2"), storedOf("b=1 c=1 .h=1"), true)
+	p := newPlan("p/", filesOf("a= b=2"), storedOf("b=1 c=1 .h=1"), true, nil)
 	for later, want := range map[string]bool{"a= b=2": true, "a= b=2 x=1 .h=2": true, "b=2": false, "a= b=1": false, "a= b=2 c=1": false} {
 		if got := p.isApplied("p/", storedOf(later)); got != want {
 			t.Errorf("%s: got %t, want %t", later, got, want)
@@ -99,7 +102,7 @@ func TestPlanIsApplied(t *testing.T) {
 }
 
 // Whatever the names of the keys, an export stays in its directory, and a sync of that directory with
-// -delete changes nothing.
+// -delete changes only the keys that the export has omitted.
 func FuzzExportThenSync(f *testing.F) {
 	for _, seed := range []string{"a=1 a/b=2 a/b/c=", "../x=1 /y=1 a//b=1 a/=1 .h=1 =1", "A=1 a=2 \xff=1 \x00=1 a\\b=1"} {
 		f.Add(seed)
@@ -110,12 +113,31 @@ func FuzzExportThenSync(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		files, err := readDir(parent+"/dir", int64(len(list)))
-		if err != nil || len(files)+len(omitted) != len(stored) {
-			t.Fatalf("of %d keys, %d are files and %d were omitted: %v", len(stored), len(files), len(omitted), err)
+		tree, err := readDir(parent+"/dir", int64(len(list)), nil)
+		if err != nil || len(tree.Files)+len(omitted) != len(stored) {
+			t.Fatalf("of %d keys, %d were omitted, and the files are %v: %v", len(stored), len(omitted), tree, err)
 		}
-		if ops, err := newPlan("p/", files, stored, true).operations(&client.KVBatchLimits{}); len(ops) > 0 || err != nil {
-			t.Errorf("the sync has changes: %v", err)
+		for _, s := range newPlan("p/", tree.Files, stored, true, nil).steps {
+			if omitted[s.key[len("p/"):]] == "" {
+				t.Errorf("the sync would %s %q", s.action, s.key)
+			}
 		}
 	})
+}
+
+// On a file system that ignores case, the second of two similar names already exists.
+func TestCreateFileReusesNoExistingName(t *testing.T) {
+	root, err := os.OpenRoot(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	if err := errors.Join(root.Mkdir("d", 0o700), root.WriteFile("a", nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range []string{"a", "d/b"} {
+		if err := createFile(root, path, nil, map[string]bool{}); !errors.Is(err, fs.ErrExist) {
+			t.Errorf("%s: got %v", path, err)
+		}
+	}
 }

@@ -72,17 +72,24 @@ func TestSync(t *testing.T) {
 	}
 	same, before := pairOf(t, a, "app/same").ModifyIndex, pairOf(t, a, "app/gone").ModifyIndex
 	dir := dirOf(t, "same=old changed=secret d/new=")
+	controlDir := filepath.Dir(clitest.WriteFile(t, "a\u200b", ""))
 	kvAt(a.HTTP, "sync", "-dry-run", dir, "app").Check(t, clitest.Want{Out: clitest.Lines("change app/changed", "add    app/d/new", "keep   app/gone (no file)",
 		"Dry run: 1 to add, 1 to change, 0 to delete, 1 unchanged.", fmt.Sprint("Index: ", before))})
 	for args, want := range map[[3]string]string{
-		{"-check-index=1", dir, "app"}:   fmt.Sprintf("its index is now %d instead of 1", before),
-		{"-check-index=0", dir, "app"}:   "must be a positive integer",
-		{"-delete", dirOf(t, ""), "app"}: "has no files",
-		{"-diff", dir + "/absent", "a"}:  "cannot read the directory",
-		{"-delete", dir, ""}:             "must not be empty",
-		{"-delete", dir, "/"}:            "cannot be combined",
-		{"-delete", dir, "/app"}:         `did you mean "app"?`,
-		{"-delete", dir + "/same", "a"}:  "is not a directory",
+		{"-check-index=1", dir, "app"}:          fmt.Sprintf("its index is now %d instead of 1", before),
+		{"-check-index=0", dir, "app"}:          "must be a positive integer",
+		{"-delete", dirOf(t, ""), "app"}:        "has no files",
+		{"-diff", dir + "/absent", "a"}:         "cannot read the directory",
+		{"-delete", dir, ""}:                    "must not be empty",
+		{"-delete", dir, "/"}:                   "cannot be combined",
+		{"-delete", dir, "/app"}:                `did you mean "app"?`,
+		{"-delete", dir + "/same", "a"}:         "is not a directory",
+		{"-delete", dirOf(t, "other=1"), "app"}: "none of the stored keys has a file, so -delete would delete 3 of them",
+		{"-exclude=app/gone", dir, "app"}:       `did you mean -exclude="/gone"?`,
+		{"-exclude=", dir, "app"}:               "is empty",
+		{"-exclude=[", dir, "app"}:              "syntax error",
+		{"-exclude=!a", dir, "app"}:             "cannot be negated",
+		{"-diff", controlDir, "app"}:            "not printable",
 	} {
 		kvAt(a.HTTP, "sync", args[0], args[1], args[2]).Check(t, clitest.Want{Err: want, Code: 1})
 	}
@@ -149,7 +156,7 @@ func TestSyncWithoutAResponse(t *testing.T) {
 }
 
 func TestSyncRefusesWithoutWriting(t *testing.T) {
-	const limits, list = "GET /v1/kv-batch/p/", "GET /v1/kv/p/?recurse="
+	const limits, list = "GET /v1/kv-batch/p/", "GET /v1/kv/p/?recurse=&show-ttl="
 	readable := func(yes bool) clitest.Response {
 		return clitest.Response{Body: fmt.Sprintf(`{"MaxOperations":9,"MaxBytes":9,"MaxValueBytes":9,"Readable":%t}`, yes)}
 	}
@@ -180,7 +187,7 @@ func TestExportToADirectory(t *testing.T) {
 	a.Put(t, "/v1/kv/app/a", "1")
 	dir = t.TempDir()
 	kvAt(a.HTTP, "export", "-dir="+dir, "app").Check(t, clitest.Want{Out: "Exported 1 of 3 keys to " + dir + "\n", Err: `"app/a" cannot be a file`, Code: 1})
-	if got := kvAt(a.HTTP, "sync", "-delete", dir, "app"); !strings.Contains(got.Out, "0 added, 0 changed, 0 deleted, 1 unchanged") {
+	if got := kvAt(a.HTTP, "sync", "-delete", dir, "app"); !strings.Contains(got.Out, "0 added, 0 changed, 1 deleted, 1 unchanged") {
 		t.Errorf("the sync of the export: %+v", got)
 	}
 }
@@ -252,4 +259,41 @@ func TestHistorySaysWhereItBegins(t *testing.T) {
 	kvAt(stub.Address(), "history", "a").Check(t, clitest.Want{Err: "begins at index 40", Code: 1})
 	kvAt(stub.Address(), "history", "-format=json", "a").Check(t, clitest.Want{Out: "[]\n", Err: "begins at index 40"})
 	kvAt(stub.Address(), "diff", "a").Check(t, clitest.Want{Err: "begins at index 40", Code: 1})
+}
+
+func TestSyncRemovesATTL(t *testing.T) {
+	a, dir := agenttest.Start(t), dirOf(t, "a=1 lock=")
+	a.Put(t, "/v1/kv/p/a?ttl=1h", "1")
+	session := newSession(t, a)
+	a.Put(t, "/v1/kv/p/lock?acquire="+session, "")
+	warnings := clitest.Lines(`The key "p/a" has a TTL of 1h0m0s. The export has no TTL.`, `The key "p/lock" is locked by the session `+session+". The export has no lock.")
+	for _, flag := range []string{"-stale", "-dir=" + t.TempDir()} {
+		if got := kvAt(a.HTTP, "export", flag, "p/"); got.Err != warnings || got.Code != 0 {
+			t.Errorf("export %s: got %+v", flag, got)
+		}
+	}
+	index := fmt.Sprint("Index: ", pairOf(t, a, "p/lock").ModifyIndex)
+	kvAt(a.HTTP, "sync", dir, "p").Check(t, clitest.Want{Out: clitest.Lines("change p/a (removes its TTL)", "Synced: 0 added, 1 changed, 0 deleted, 1 unchanged.", index)})
+	kvAt(a.HTTP, "sync", dir, "p").Check(t, clitest.Want{Out: clitest.Lines("Synced: 0 added, 0 changed, 0 deleted, 2 unchanged.", index)})
+}
+
+func TestUndoASync(t *testing.T) {
+	a, before := agenttest.Start(t), t.TempDir()
+	at := fmt.Sprint("-at=", clitest.DecodeJSON[syncReport](t, kvAt(a.HTTP, "sync", "-format=json", dirOf(t, "a=1 b=1"), "p").Out).Index)
+	kvAt(a.HTTP, "sync", "-delete", dirOf(t, "a=2 c=2"), "p")
+	if got := kvAt(a.HTTP, "export", at, "p/"); !strings.Contains(got.Out, `"p/b"`) || strings.Contains(got.Out, `"p/c"`) {
+		t.Errorf("got %+v", got)
+	}
+	kvAt(a.HTTP, "export", at, "-dir="+before, "p")
+	kvAt(a.HTTP, "sync", "-delete", before, "p")
+	kvAt(a.HTTP, "get", "-recurse", "p/").Check(t, clitest.Want{Out: "p/a:1\np/b:1\n"})
+	kvAt(a.HTTP, "export", at, "-snapshot=x", "p/").Check(t, clitest.Want{Err: "cannot be combined", Code: 1})
+	kvAt(a.HTTP, "export", "-exclude=a", "p/").Check(t, clitest.Want{Err: "requires -dir", Code: 1})
+}
+
+func TestSyncHelpListsNoIgnoredFlag(t *testing.T) {
+	got := runLine("", "kv", "sync", "-h")
+	if help := got.Out + got.Err; !strings.Contains(help, "-datacenter") || strings.Contains(help, "-stale") || strings.Contains(help, "-namespace") {
+		t.Errorf("the help is %s", help)
+	}
 }

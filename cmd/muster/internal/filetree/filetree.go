@@ -1,6 +1,8 @@
-package kvcmd
+// Package filetree reads a directory for the commands that apply its files to a cluster.
+package filetree
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -15,26 +17,51 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// dirReader reads the files of a sync. Its methods take two paths, both relative to the directory:
-// name is the path that becomes the key, and target is that path with all symbolic links resolved.
-type dirReader struct {
-	root     *os.Root
-	dir      string // absolute, without symbolic links
-	maxValue int64
+// maxEntries and maxBytes limit the files and directories that are read, and the total size of those
+// files. They stop a command in the wrong directory before it exhausts the memory.
+const (
+	maxEntries = 250_000
+	maxBytes   = 256 << 20
+)
 
-	files map[string][]byte // by name
+// Options selects the files of a directory.
+type Options struct {
+	// MaxFileBytes limits the size of each file. LimitName names that limit in an error.
+	MaxFileBytes int64
+	LimitName    string
+	// Skip returns the reason to skip a file or directory, or "" to read it. An error ends the read.
+	Skip func(path string, isDir bool) (reason string, err error)
+}
+
+// Tree has the contents of a directory. Its paths are relative to the directory, and have slashes.
+type Tree struct {
+	Files   map[string][]byte
+	Skipped []Skipped
+}
+
+// Skipped is a file or directory that was not read.
+type Skipped struct{ Path, Reason string }
+
+// dirReader reads a tree. Its methods take two paths, both relative to the directory:
+// name is the path in the tree, and target is that path with all symbolic links resolved.
+type dirReader struct {
+	root *os.Root
+	dir  string // absolute, without symbolic links
+	Options
+
+	Tree
 	links map[string]string // the target of each symbolic link, by name
-	// entries and bytes count toward maxDirEntries and maxDirBytes.
+	// entries and bytes count toward maxEntries and maxBytes.
 	entries int
 	bytes   int64
 }
 
-// readDir returns the contents of the files below dir, by their relative paths with slashes. It skips
-// names that begin with a dot, and follows symbolic links that stay in dir.
+// Read returns the files below dir. It skips names that begin with a dot, and follows symbolic links
+// that stay in dir.
 //
-// Any other entry that cannot be read is an error, as is a file of more than maxValue bytes. Skipping
-// such an entry would make a sync delete the entry's keys.
-func readDir(dir string, maxValue int64) (map[string][]byte, error) {
+// An empty subdirectory is an error, because that is how git leaves a submodule that was not checked
+// out. So is any entry that cannot be read. Skipping either would make a sync delete keys.
+func Read(dir string, o Options) (*Tree, error) {
 	resolved, err := filepath.EvalSymlinks(dir)
 	if err == nil {
 		resolved, err = filepath.Abs(resolved)
@@ -54,14 +81,14 @@ func readDir(dir string, maxValue int64) (map[string][]byte, error) {
 		return nil, fmt.Errorf("cannot read the directory %q: %w", dir, cli.Cause(err))
 	}
 	defer root.Close()
-	r := &dirReader{root: root, dir: resolved, maxValue: maxValue, files: map[string][]byte{}, links: map[string]string{}}
+	r := &dirReader{root: root, dir: resolved, Options: o, Tree: Tree{Files: map[string][]byte{}}, links: map[string]string{}}
 	if err = r.directory(".", ".", nil); err == nil {
 		err = r.checkLinks()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the directory %q: %w", dir, err)
 	}
-	return r.files, nil
+	return &r.Tree, nil
 }
 
 // directory reads a directory recursively. above has the targets of the directories that lead to it.
@@ -73,17 +100,25 @@ func (r *dirReader) directory(name, target string, above []string) error {
 	if err != nil {
 		return fmt.Errorf("%q: %w", name, cli.Cause(err))
 	}
+	if len(entries) == 0 && name != "." {
+		return fmt.Errorf("%q: the directory is empty; check out its submodule, or remove it", name)
+	}
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), ".") {
-			continue
-		}
-		if r.entries++; r.entries > maxDirEntries {
-			return fmt.Errorf("it has more than the limit of %d files and directories", maxDirEntries)
+		if r.entries++; r.entries > maxEntries {
+			return fmt.Errorf("it has more than the limit of %d files and directories", maxEntries)
 		}
 		child := path.Join(name, e.Name())
-		childTarget, kind, err := r.resolve(child, path.Join(target, e.Name()), e.Type())
+		if strings.HasPrefix(e.Name(), ".") {
+			r.Skipped = append(r.Skipped, Skipped{child, "the name begins with a dot"})
+			continue
+		}
+		childTarget, kind, unresolved := r.resolve(child, path.Join(target, e.Name()), e.Type())
+		reason, err := r.Skip(child, kind.IsDir())
 		switch {
-		case err != nil:
+		case reason != "":
+			r.Skipped = append(r.Skipped, Skipped{child, reason})
+		case err != nil, unresolved != nil:
+			err = cmp.Or(err, unresolved)
 		case kind.IsDir():
 			if err := r.directory(child, childTarget, append(above, target)); err != nil {
 				return err
@@ -102,12 +137,9 @@ func (r *dirReader) directory(name, target string, above []string) error {
 
 var errNotRegular = errors.New("it is neither a regular file nor a directory")
 
-// resolve validates the name of an entry, and returns the entry's target and type. If the entry is a
+// resolve returns an entry's target and type. If the entry is a
 // symbolic link, those are the target and type of what the link leads to.
 func (r *dirReader) resolve(name, target string, kind fs.FileMode) (string, fs.FileMode, error) {
-	if fault := pathFault(name); fault != "" {
-		return "", 0, errors.New(fault)
-	}
 	if kind&fs.ModeSymlink == 0 {
 		return target, kind, nil
 	}
@@ -136,7 +168,7 @@ func (r *dirReader) follow(name string) (string, error) {
 	}
 	target = filepath.ToSlash(target)
 	// A CI job's checkout can have credentials in .git, which -diff would print.
-	if slices.Contains(strings.Split(folded(target), "/"), ".git") {
+	if slices.Contains(strings.Split(strings.ToLower(target), "/"), ".git") {
 		return "", errors.New("the symbolic link leads into .git")
 	}
 	return target, nil
@@ -166,11 +198,11 @@ func (r *dirReader) file(name, target string) error {
 		return err
 	case !info.Mode().IsRegular():
 		return errNotRegular
-	case info.Size() > r.maxValue:
-		return fmt.Errorf("the file has %d bytes, and the agent's limits.kv_max_value_size is %d", info.Size(), r.maxValue)
+	case info.Size() > r.MaxFileBytes:
+		return fmt.Errorf("the file has %d bytes, and %s is %d", info.Size(), r.LimitName, r.MaxFileBytes)
 	}
-	if r.bytes += info.Size(); r.bytes > maxDirBytes {
-		return fmt.Errorf("the files up to this one have %d bytes, and the limit is %d", r.bytes, maxDirBytes)
+	if r.bytes += info.Size(); r.bytes > maxBytes {
+		return fmt.Errorf("the files up to this one have %d bytes, and the limit is %d", r.bytes, maxBytes)
 	}
 	// Ask for one more byte than expected, to notice a file that is still being written.
 	content := make([]byte, info.Size()+1)
@@ -181,6 +213,6 @@ func (r *dirReader) file(name, target string) error {
 	case int64(n) != info.Size():
 		return errors.New("the file changed while it was being read; try again")
 	}
-	r.files[name] = content[:n]
+	r.Files[name] = content[:n]
 	return nil
 }

@@ -1,23 +1,24 @@
 //go:build unix
 
-package kvcmd
+package filetree
 
 import (
-	"bytes"
 	"errors"
-	"io/fs"
 	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
 
 func TestReadDir(t *testing.T) {
 	for _, c := range []struct{ name, script, files, err string }{
-		{"plain files", `mkdir d empty .git; printf 1 > d/a; : > b; : > .h; : > .git/x`, "d/a=1 b=", ""},
-		{"a ConfigMap", `mkdir -p ..v1/d; printf 1 > ..v1/a; printf 2 > ..v1/d/b; ln -s ..v1 ..data; ln -s ..data/a ..data/d .`, "a=1 d/b=2", ""},
+		{"plain files", `mkdir d kept .git; printf 1 > d/a; : > b; : > kept/.h; : > .git/x`, "b= d/a=1 -.git -kept/.h", ""},
+		{"an empty subdirectory", `mkdir d; : > a`, "", `"d": the directory is empty`},
+		{"skipped entries", `mkdir skip1; ln -s absent skip2; mkfifo skip3`, "-skip1 -skip2 -skip3", ""},
+		{"a ConfigMap", `mkdir -p ..v1/d; printf 1 > ..v1/a; printf 2 > ..v1/d/b; ln -s ..v1 ..data; ln -s ..data/a ..data/d .`, "a=1 d/b=2 -..data -..v1", ""},
 		{"an absolute link inside", `printf 1 > a; ln -s "$PWD/a" b`, "a=1 b=1", ""},
 		{"a link to the outside", `: > ../secret; ln -s ../secret a`, "", `"a": the symbolic link leads out of the directory`},
 		{"a link into .git", `mkdir .git; : > .git/config; ln -s .git/config a`, "", "leads into .git"},
@@ -25,16 +26,33 @@ func TestReadDir(t *testing.T) {
 		{"a link to itself", `ln -s a a`, "", "too many links"},
 		{"a link to a parent", `mkdir d; ln -s .. d/up`, "", `"d/up": the symbolic link leads to a directory that contains the link`},
 		{"a FIFO", `mkfifo a`, "", `"a": it is neither a regular file nor a directory`},
-		{"a control character", `: > "$(printf 'a\033')"`, "", `"a\x1b": the name is not printable`},
-		{"a large file", `printf 12345 > a`, "", "the file has 5 bytes, and the agent's limits.kv_max_value_size is 4"},
+		{"a rejected name", `: > bad`, "", `"bad": rejected`},
+		{"a large file", `printf 12345 > a`, "", "the file has 5 bytes, and the limit is 4"},
 	} {
 		dir := filepath.Join(t.TempDir(), "dir")
 		if out, err := exec.Command("sh", "-ec", `mkdir "$0"; cd "$0"; `+c.script, dir).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", c.name, err, out)
 		}
-		files, err := readDir(dir, 4)
-		if (err == nil) != (c.err == "") || (err != nil && !strings.Contains(err.Error(), c.err)) || !maps.EqualFunc(files, filesOf(c.files), bytes.Equal) {
-			t.Errorf("%s: got %q and %v, want %q and %q", c.name, files, err, c.files, c.err)
+		tree, err := Read(dir, Options{MaxFileBytes: 4, LimitName: "the limit", Skip: func(path string, _ bool) (string, error) {
+			switch {
+			case path == "bad":
+				return "", errors.New("rejected")
+			case strings.HasPrefix(path, "skip"):
+				return "unwanted", nil
+			}
+			return "", nil
+		}})
+		var got []string
+		if err == nil {
+			for _, path := range slices.Sorted(maps.Keys(tree.Files)) {
+				got = append(got, path+"="+string(tree.Files[path]))
+			}
+			for _, skipped := range tree.Skipped {
+				got = append(got, "-"+skipped.Path)
+			}
+		}
+		if (err == nil) != (c.err == "") || (err != nil && !strings.Contains(err.Error(), c.err)) || strings.Join(got, " ") != c.files {
+			t.Errorf("%s: got %q and %v, want %q and %q", c.name, got, err, c.files, c.err)
 		}
 	}
 }
@@ -47,22 +65,5 @@ func TestReplacedLinkIsNoticed(t *testing.T) {
 	r := &dirReader{dir: dir, links: map[string]string{"a": "..v1"}}
 	if err := r.checkLinks(); err == nil || !strings.Contains(err.Error(), "changed while") {
 		t.Errorf("got %v", err)
-	}
-}
-
-// On a file system that ignores case, the second of two similar names already exists.
-func TestCreateFileReusesNoExistingName(t *testing.T) {
-	root, err := os.OpenRoot(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer root.Close()
-	if err := errors.Join(root.Mkdir("d", 0o700), root.WriteFile("a", nil, 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	for _, path := range []string{"a", "d/b"} {
-		if err := createFile(root, path, nil, map[string]bool{}); !errors.Is(err, fs.ErrExist) {
-			t.Errorf("%s: got %v", path, err)
-		}
 	}
 }
