@@ -24,19 +24,27 @@ func (c *Config) NeedsServerCredential() bool {
 // does not suffice, because the leader opens the connections over which it sends the data.
 func (c *Config) VerifiesServers() bool { return c.TLS.Internal.VerifyOutgoing }
 
-// serverCredential rejects a server that lacks a credential and needs other servers, and warns if
-// the server can work alone. The agent checks again at its start, when it knows its Raft peers.
+// serverCredential warns of a server that lacks a credential. It is no error, because a reload must
+// work while the running server has other settings. The agent decides when it knows its Raft peers.
 func (r *resolver) serverCredential() {
-	c := r.out
-	if !c.NeedsServerCredential() || c.VerifiesServers() || r.text("encrypt") != "" {
-		return
-	}
-	mayHaveKey, mayHaveRaft := datadir.Peek(c.DataDir)
-	switch {
-	case mayHaveKey && !c.DisableKeyringFile:
-	case c.BootstrapExpect > 1, !c.Bootstrap && !mayHaveRaft:
-		r.fail("acl.default_policy", ": %v", ErrNoServerCredential)
-	default:
+	if lacks, _ := r.out.lacksServerCredential(); lacks {
 		r.note("acl.default_policy", ": %v", ErrNoServerCredential)
 	}
+}
+
+// CheckServerCredential returns an error if a server would refuse to start, because it lacks a
+// credential and needs other servers.
+func (c *Config) CheckServerCredential() error {
+	if lacks, needsOthers := c.lacksServerCredential(); lacks && needsOthers {
+		return ErrNoServerCredential
+	}
+	return nil
+}
+
+func (c *Config) lacksServerCredential() (lacks, needsOthers bool) {
+	if !c.NeedsServerCredential() || c.VerifiesServers() || c.Encrypt != nil {
+		return false, false
+	}
+	mayHaveKey, mayHaveRaft := datadir.Peek(c.DataDir)
+	return !mayHaveKey || c.DisableKeyringFile, c.BootstrapExpect > 1 || (!c.Bootstrap && !mayHaveRaft)
 }

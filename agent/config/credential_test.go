@@ -36,10 +36,10 @@ func TestServerCredential(t *testing.T) {
 		loaded, err := resolved(testHost(), base, c.settings)
 		got := ""
 		switch {
-		case err != nil && strings.Contains(err.Error(), credentialRemedy):
-			got = "error"
 		case err != nil:
 			got = err.Error()
+		case loaded.CheckServerCredential() != nil:
+			got = "error"
 		case strings.Contains(fmt.Sprint(loaded.Warnings), credentialRemedy):
 			got = "warning"
 		}

@@ -32,7 +32,7 @@ func validate(paths []string, format string, h host) (warnings []string, err err
 	if err != nil {
 		return nil, err
 	}
-	return append(c.Warnings, c.Notes...), nil
+	return append(c.Warnings, c.Notes...), c.CheckServerCredential()
 }
 
 func load(s Sources, h host) (*Config, error) {

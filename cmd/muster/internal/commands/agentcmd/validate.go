@@ -112,5 +112,5 @@ func (r *validateRunner) validate(paths []string) (warnings []string, err error)
 	if err != nil {
 		return nil, err
 	}
-	return append(loaded.Warnings, loaded.Notes...), nil
+	return append(loaded.Warnings, loaded.Notes...), loaded.CheckServerCredential()
 }
