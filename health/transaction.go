@@ -18,7 +18,7 @@ type Transaction struct {
 	Unchanged *UnchangedPrefix `codec:"Unchanged,omitempty"`
 }
 
-// UnchangedPrefix requires that no key under a prefix has been written or deleted after an index.
+// UnchangedPrefix requires that the index of a prefix of keys is at most Since.
 type UnchangedPrefix struct {
 	Prefix string `codec:"Prefix"`
 	Since  uint64 `codec:"Since"`

@@ -218,7 +218,8 @@ func (a *Manager) restore(ctx context.Context, file spooled, o request) (report 
 		return report, invalid(err)
 	}
 	own, theirs, isOwn := a.Replica.Machine.View().Cluster(), view.Cluster(), a.Replica.Machine.View().Owns(view)
-	// A staging cluster deletes the tokens of each snapshot from production, but needs them first.
+	// Another cluster's snapshot keeps its tokens. The operator of a staging cluster needs production's
+	// token after each restore, although it was deleted after the previous one.
 	revive := o.ReviveTokens || !isOwn
 	view = a.planTokens(view.Portable(), o.token, revive, &report)
 	if err := a.admitStores(view, o.DiscardStores); err != nil {

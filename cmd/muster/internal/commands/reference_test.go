@@ -47,7 +47,7 @@ func flagGroups() []flagGroup {
 			"[`-format`](#output-format)", flagsOf(new(cli.Format).Define)},
 		{"Connection flags", "Commands that contact an agent accept these flags.",
 			"the [connection flags](#connection-flags)", flagsOf(new(cli.Connection).Define)},
-		{"Server flags", "Most commands whose requests reach a server also accept these flags.",
+		{"Server flags", "Most commands whose requests reach a server also accept these flags. `muster kv sync` and `muster acl policy apply` ignore `-stale`.",
 			"[server flags](#server-flags)", flagsOf(new(cli.Connection).DefineServer)},
 	}
 }

@@ -100,7 +100,8 @@ func (r *dirReader) directory(name, target string, above []string) error {
 	if err != nil {
 		return fmt.Errorf("%q: %w", name, cli.Cause(err))
 	}
-	if len(entries) == 0 && name != "." {
+	// An interrupted checkout of a submodule leaves only .git.
+	if name != "." && (len(entries) == 0 || (len(entries) == 1 && entries[0].Name() == ".git")) {
 		return fmt.Errorf("%q: the directory is empty; check out its submodule, or remove it", name)
 	}
 	for _, e := range entries {
@@ -113,7 +114,7 @@ func (r *dirReader) directory(name, target string, above []string) error {
 			continue
 		}
 		childTarget, kind, unresolved := r.resolve(child, path.Join(target, e.Name()), e.Type())
-		reason, err := r.Skip(child, kind.IsDir())
+		reason, err := r.Skip(child, kind.IsDir() || unresolved != nil) // a bad link may stand for a directory
 		switch {
 		case reason != "":
 			r.Skipped = append(r.Skipped, Skipped{child, reason})

@@ -17,6 +17,7 @@ func TestReadDir(t *testing.T) {
 	for _, c := range []struct{ name, script, files, err string }{
 		{"plain files", `mkdir d kept .git; printf 1 > d/a; : > b; : > kept/.h; : > .git/x`, "b= d/a=1 -.git -kept/.h", ""},
 		{"an empty subdirectory", `mkdir d; : > a`, "", `"d": the directory is empty`},
+		{"a submodule without files", `mkdir d; : > d/.git`, "", `"d": the directory is empty`},
 		{"skipped entries", `mkdir skip1; ln -s absent skip2; mkfifo skip3`, "-skip1 -skip2 -skip3", ""},
 		{"a ConfigMap", `mkdir -p ..v1/d; printf 1 > ..v1/a; printf 2 > ..v1/d/b; ln -s ..v1 ..data; ln -s ..data/a ..data/d .`, "a=1 d/b=2 -..data -..v1", ""},
 		{"an absolute link inside", `printf 1 > a; ln -s "$PWD/a" b`, "a=1 b=1", ""},

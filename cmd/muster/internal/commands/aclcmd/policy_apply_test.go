@@ -98,13 +98,13 @@ func TestApplyManyPolicies(t *testing.T) {
 func TestPolicyFilesInSubdirectories(t *testing.T) {
 	t.Chdir(t.TempDir())
 	const viewers = `{"service": {"web": {"policy": "read", "intentions": "read"}}}`
-	if err := errors.Join(os.MkdirAll("policies/team", 0o700), os.WriteFile("policies/team/viewers.json", []byte(viewers), 0o600), os.WriteFile("token", []byte("s3cret"), 0o600)); err != nil {
+	if err := errors.Join(os.MkdirAll("policies/team", 0o700), os.WriteFile("policies/team/viewers.json", []byte(viewers), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if changes, err := readPolicyFiles(io.Discard, []string{"policies"}); err != nil || len(changes) != 1 || changes[0].Name != "viewers" || changes[0].policy.Rules != viewers {
 		t.Errorf("got %+v, %v", changes, err)
 	}
-	if err := os.Symlink("../token", "policies/other.hcl"); err != nil {
+	if err := errors.Join(os.Mkdir("shared", 0o700), os.Symlink("../shared", "policies/shared")); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := readPolicyFiles(io.Discard, []string{"policies"}); err == nil || !strings.Contains(err.Error(), "leads out of the directory") {

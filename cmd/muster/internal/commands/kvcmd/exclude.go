@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -28,7 +29,11 @@ func (x *exclusions) define(flags *flag.FlagSet) {
 }
 
 func (x *exclusions) add(text string) error {
-	trimmed, dirOnly := strings.CutSuffix(text, "/")
+	if strings.Contains(text, "[:") {
+		return errors.New("named classes such as [:digit:] are not supported; list the characters, as in [0-9]")
+	}
+	// path.Match negates a class with ^, and git also with !.
+	trimmed, dirOnly := strings.CutSuffix(strings.NewReplacer(`\[`, `\[`, "[!", "[^").Replace(text), "/")
 	parts := strings.Split(strings.TrimPrefix(trimmed, "/"), "/")
 	if !strings.Contains(trimmed, "/") {
 		parts = []string{"**", trimmed}
@@ -75,7 +80,7 @@ func (p pattern) match(parts, names []string) bool {
 func (x exclusions) checkRelative(prefix string, stored storedKeys) error {
 	for _, p := range x {
 		relative, repeats := strings.CutPrefix(strings.TrimPrefix(p.text, "/"), prefix)
-		if !repeats || prefix == "" {
+		if !repeats || prefix == "" || relative == "" || slices.ContainsFunc(slices.Collect(maps.Keys(stored)), p.covers) {
 			continue
 		}
 		for path := range stored {
@@ -89,13 +94,14 @@ func (x exclusions) checkRelative(prefix string, stored storedKeys) error {
 
 // coversUnreadable reports whether ACLs hide a part of the prefix, and all such parts are excluded.
 func (x exclusions) coversUnreadable(prefix string, limits *client.KVBatchLimits) bool {
-	// Only a wildcard matches these characters, and two of them exclude the wildcard for one.
-	const anyName = "\x00\x00"
 	for _, key := range limits.UnreadableKeys {
 		if !x.covers(strings.TrimPrefix(key, prefix)) {
 			return false
 		}
 	}
+	// Among these patterns, only one with * matches anyName, and so every other name.
+	const anyName = "\x00"
+	x = slices.DeleteFunc(slices.Clone(x), func(p pattern) bool { return strings.ContainsAny(p.text, "?[") })
 	for _, hidden := range limits.UnreadablePrefixes {
 		path := strings.TrimPrefix(hidden, prefix)
 		if !x.covers(path+anyName) || (!strings.HasSuffix(path, "/") && !x.covers(path)) {
@@ -106,12 +112,12 @@ func (x exclusions) coversUnreadable(prefix string, limits *client.KVBatchLimits
 }
 
 // describeUnreadable names the parts of the prefix that ACLs hide, as the end of a sentence.
-func describeUnreadable(limits *client.KVBatchLimits) string {
+func describeUnreadable(prefix string, limits *client.KVBatchLimits) string {
 	var patterns []string
 	for _, hidden := range limits.UnreadablePrefixes {
 		patterns = append(patterns, hidden+"*")
 	}
-	if patterns = append(patterns, limits.UnreadableKeys...); patterns == nil {
+	if patterns = append(patterns, limits.UnreadableKeys...); patterns == nil || slices.Contains(limits.UnreadablePrefixes, prefix) {
 		return "at least a part of the prefix"
 	}
 	return fmt.Sprintf("%q; exclude those keys with -exclude", patterns)

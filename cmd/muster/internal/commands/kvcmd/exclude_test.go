@@ -27,6 +27,7 @@ func TestPatterns(t *testing.T) {
 		"*.lock":   "x/y/a.lock",
 		"**/a/b":   "a/b a/b/c x/a/b",
 		"x/**/a?*": "x/y/a.lock",
+		"/a[!c]":   "ab",
 		"A":        "",
 	} {
 		var x exclusions
@@ -49,6 +50,7 @@ func TestExclusionOfWhatACLsHide(t *testing.T) {
 	for patterns, covers := range map[string]bool{
 		"secrets/ tmp* pin": true, "secrets/* /tmp* /pin": true,
 		"tmp* pin": false, "secrets/ pin": false, "secrets/ tmp*": false, "secrets/ tmp pin": false, "secrets/ tmp?* pin": false, "secrets/db tmp* pin": false,
+		"secrets/[^a]* tmp* pin": false,
 	} {
 		flags := []string{"-token=" + team}
 		for pattern := range strings.FieldsSeq(patterns) {
