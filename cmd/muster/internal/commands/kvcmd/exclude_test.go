@@ -28,11 +28,17 @@ func TestPatterns(t *testing.T) {
 		"**/a/b":   "a/b a/b/c x/a/b",
 		"x/**/a?*": "x/y/a.lock",
 		"/a[!c]":   "ab",
+		"/a !/a/":  "a",
+		"a/* !a/b": "a/",
+		"/a !a/b":  "a a/ a/b a/b/c",
+		"a/**/":    "a/b/c",
 		"A":        "",
 	} {
 		var x exclusions
-		if err := x.add(text); err != nil {
-			t.Fatal(err)
+		for pattern := range strings.FieldsSeq(text) {
+			if err := x.add(pattern); err != nil {
+				t.Fatal(err)
+			}
 		}
 		if got := slices.DeleteFunc(strings.Fields(paths), func(path string) bool { return !x.covers(path) }); strings.Join(got, " ") != want {
 			t.Errorf("%s covers %q, want %q", text, got, want)
@@ -50,7 +56,7 @@ func TestExclusionOfWhatACLsHide(t *testing.T) {
 	for patterns, covers := range map[string]bool{
 		"secrets/ tmp* pin": true, "secrets/* /tmp* /pin": true,
 		"tmp* pin": false, "secrets/ pin": false, "secrets/ tmp*": false, "secrets/ tmp pin": false, "secrets/ tmp?* pin": false, "secrets/db tmp* pin": false,
-		"secrets/[^a]* tmp* pin": false,
+		"secrets/[^a]* tmp* pin": false, "secrets/* !secrets/db tmp* pin": false,
 	} {
 		flags := []string{"-token=" + team}
 		for pattern := range strings.FieldsSeq(patterns) {

@@ -76,20 +76,21 @@ func TestSync(t *testing.T) {
 	kvAt(a.HTTP, "sync", "-dry-run", dir, "app").Check(t, clitest.Want{Out: clitest.Lines("change app/changed", "add    app/d/new", "keep   app/gone (no file)",
 		"Dry run: 1 to add, 1 to change, 0 to delete, 1 unchanged.", fmt.Sprint("Index: ", before))})
 	for args, want := range map[[3]string]string{
-		{"-check-index=1", dir, "app"}:          fmt.Sprintf("its index is now %d instead of 1", before),
-		{"-check-index=0", dir, "app"}:          "must be a positive integer",
-		{"-delete", dirOf(t, ""), "app"}:        "has no files",
-		{"-diff", dir + "/absent", "a"}:         "cannot read the directory",
-		{"-delete", dir, ""}:                    "must not be empty",
-		{"-delete", dir, "/"}:                   "cannot be combined",
-		{"-delete", dir, "/app"}:                `did you mean "app"?`,
-		{"-delete", dir + "/same", "a"}:         "is not a directory",
-		{"-delete", dirOf(t, "other=1"), "app"}: "none of the stored keys has a file, so -delete would delete 3 of them",
-		{"-exclude=app/gone", dir, "app"}:       `did you mean -exclude="/gone"?`,
-		{"-exclude=", dir, "app"}:               "is empty",
-		{"-exclude=[", dir, "app"}:              "syntax error",
-		{"-exclude=!a", dir, "app"}:             "cannot be negated",
-		{"-diff", controlDir, "app"}:            "not printable",
+		{"-check-index=1", dir, "app"}:            fmt.Sprintf("its index is now %d instead of 1", before),
+		{"-check-index=0", dir, "app"}:            "must be a positive integer",
+		{"-delete", dirOf(t, ""), "app"}:          "has no files",
+		{"-diff", dir + "/absent", "a"}:           "cannot read the directory",
+		{"-delete", dir, ""}:                      "must not be empty",
+		{"-delete", dir, "/"}:                     "cannot be combined",
+		{"-delete", dir, "/app"}:                  `did you mean "app"?`,
+		{"-delete", dir + "/same", "a"}:           "is not a directory",
+		{"-delete", dirOf(t, "other=1"), "app"}:   "none of the stored keys has a file, so -delete would delete 3 of them",
+		{"-exclude=app/gone", dir, "app"}:         `did you mean -exclude="/gone"?`,
+		{"-exclude=", dir, "app"}:                 "is empty",
+		{"-exclude=[", dir, "app"}:                "syntax error",
+		{"-exclude=a\r", dir, "app"}:              "not printable",
+		{"-exclude=" + dir + "/gone", dir, "app"}: `did you mean -exclude="/gone"?`,
+		{"-diff", controlDir, "app"}:              "not printable",
 	} {
 		kvAt(a.HTTP, "sync", args[0], args[1], args[2]).Check(t, clitest.Want{Err: want, Code: 1})
 	}
@@ -187,6 +188,9 @@ func TestExportToADirectory(t *testing.T) {
 	a.Put(t, "/v1/kv/app/a", "1")
 	dir = t.TempDir()
 	kvAt(a.HTTP, "export", "-dir="+dir, "app").Check(t, clitest.Want{Out: "Exported 1 of 3 keys to " + dir + "\n", Err: `"app/a" cannot be a file`, Code: 1})
+	if got := kvAt(a.HTTP, "sync", "-delete", "-exclude=/a", "-exclude=!/a/", dir, "app"); !strings.Contains(got.Out, "0 deleted, 1 unchanged") {
+		t.Errorf("the sync that excludes only the key: %+v", got)
+	}
 	if got := kvAt(a.HTTP, "sync", "-delete", dir, "app"); !strings.Contains(got.Out, "0 added, 0 changed, 1 deleted, 1 unchanged") {
 		t.Errorf("the sync of the export: %+v", got)
 	}
