@@ -2,8 +2,9 @@ package config
 
 import (
 	"errors"
-
-	"github.com/muster-sd/muster/agent/process/datadir"
+	"io/fs"
+	"os"
+	"path/filepath"
 )
 
 const credentialRemedy = `Give all agents the same encrypt setting from "muster keygen". In a running cluster, first set encrypt_verify_incoming = false ` +
@@ -45,6 +46,11 @@ func (c *Config) lacksServerCredential() (lacks, needsOthers bool) {
 	if !c.NeedsServerCredential() || c.VerifiesServers() || c.Encrypt != nil {
 		return false, false
 	}
-	mayHaveKey, mayHaveRaft := datadir.Peek(c.DataDir)
+	// A file that the user may not read counts as present.
+	mayHave := func(name string) bool {
+		_, err := os.Stat(filepath.Join(c.DataDir, name))
+		return c.DataDir != "" && !errors.Is(err, fs.ErrNotExist)
+	}
+	mayHaveKey, mayHaveRaft := mayHave("serf/local.keyring") || mayHave("serf/lone.keyring"), mayHave("raft")
 	return !mayHaveKey || c.DisableKeyringFile, c.BootstrapExpect > 1 || (!c.Bootstrap && !mayHaveRaft)
 }

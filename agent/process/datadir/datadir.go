@@ -76,16 +76,6 @@ func (d *Dir) HasServer() bool {
 	return holdsAnything(d.Raft())
 }
 
-// Peek reports whether a server's data directory may hold a gossip key, and Raft data. It neither
-// locks nor changes the directory. What the user may not read counts as present.
-func Peek(path string) (mayHaveKey, mayHaveRaft bool) {
-	mayExist := func(names ...string) bool {
-		_, err := os.Stat(filepath.Join(path, filepath.Join(names...)))
-		return path != "" && !errors.Is(err, fs.ErrNotExist)
-	}
-	return mayExist(serfDir, keyringFile) || mayExist(serfDir, LoneKeyFile), mayExist(raftDir)
-}
-
 // PhraseServersLost is the stable log phrase for a server whose Raft directory has disappeared.
 const PhraseServersLost = "this server had its state in the folder raft of its data directory, and it is not there: the server begins with nothing. " +
 	"If the folder was moved, or its disk is not mounted, stop the server and bring it back. " +

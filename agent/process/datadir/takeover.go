@@ -20,8 +20,6 @@ const (
 	serfDir     = "serf"
 	gossipDir   = "gossip"
 	keyringFile = "local.keyring"
-	// LoneKeyFile holds the gossip key of a server that has met no other member yet.
-	LoneKeyFile = "lone.keyring"
 )
 
 // OpenClient is like [Open], but for a client agent, which may also take over the directory of a

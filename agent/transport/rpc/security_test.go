@@ -95,7 +95,7 @@ func TestStricterSettingsApplyToOpenConnections(t *testing.T) {
 		reconnects    bool
 	}{
 		{"no TLS", lax, strict, nil, false},
-		{"certificate not requested", lax, strict, strict.Outgoing, true},
+		{"no certificate", lax, strict, func() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }, false},
 		{"CA removed", strict, open(other, true, ""), strict.Outgoing, false},
 		{"not a server", strict, open(ca, true, "server.dc1.consul"), strict.Outgoing, true},
 	} {

@@ -177,7 +177,7 @@ func TestReadsAtServerWithFailedDiskDoNotGoBack(t *testing.T) {
 		write := func(value string) {
 			other.Put(t, "/v1/kv/key", value)
 			other.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "host", "Address": "192.0.2.1",
-				"Service": {"Service": "web", "Tags": [%q]}, "Check": {"Name": "ping", "Output": %[1]q}}`, value))
+				"Service": {"Service": "web", "Tags": [%q]}, "Check": {"Name": "ping", "ServiceID": "web", "Output": %[1]q}}`, value))
 		}
 		write("earlier")
 		integration.AwaitSameState(t, c)

@@ -2,10 +2,7 @@ package discovery_test
 
 import (
 	"fmt"
-	"net/http"
 	"net/netip"
-	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,30 +10,26 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/integration"
 )
 
-// application is an HTTP server that can be stopped once its check has run.
+// application stands for a container at its own IP address. It is an agent, so that a test can stop it.
 type application struct {
-	at     netip.AddrPort
-	server atomic.Pointer[http.Server]
+	*agenttest.Agent
+	at netip.AddrPort
 }
 
-func startApplication(t *testing.T, host string) *application {
-	app := new(application)
-	url := agenttest.ServeHTTP(t, host, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		app.server.Store(r.Context().Value(http.ServerContextKey).(*http.Server))
-	}))
-	app.at = netip.MustParseAddrPort(strings.TrimPrefix(url, "http://"))
-	return app
+func startApplication(t *testing.T, n int) application {
+	a := agenttest.Start(t, agenttest.Address(fmt.Sprint("198.51.100.", n+1)))
+	return application{a, netip.MustParseAddrPort(a.ServerAddr())}
 }
 
 // as returns the application's registration under a name.
-func (a *application) as(name, id string) string {
-	return fmt.Sprintf(`{"Name": %q, "ID": %q, "Address": %q, "Port": %d, "Check": {"HTTP": "http://%s/", "Interval": "2s"}}`,
+func (a application) as(name, id string) string {
+	return fmt.Sprintf(`{"Name": %q, "ID": %q, "Address": %q, "Port": %d, "Check": {"TCP": "%s", "Interval": "2s", "DeregisterCriticalServiceAfter": "1h"}}`,
 		name, id, a.at.Addr(), a.at.Port(), a.at)
 }
 
-func (a *application) crash() {
+func (a application) crash() {
 	time.Sleep(5 * time.Second)
-	a.server.Load().Close()
+	_ = a.Stop()
 	time.Sleep(5 * time.Second)
 }
 
@@ -58,7 +51,7 @@ func TestRegistrationRemovesAStoppedInstanceAtItsAddress(t *testing.T) {
 			{token: root, stops: true, wantStatus: 404},
 			{token: root, stops: true, wantStatus: 404},
 		} {
-			app, old := startApplication(t, fmt.Sprint("app-", n)), fmt.Sprint("web-", n)
+			app, old := startApplication(t, n), fmt.Sprint("web-", n)
 			c.Put(integration.RegisterPath+root, app.as("web", old))
 			if time.Sleep(5 * time.Second); step.stops {
 				app.crash()

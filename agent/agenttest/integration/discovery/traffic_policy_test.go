@@ -101,6 +101,8 @@ func testTrafficPolicy(t *testing.T) {
 	snapshot := send("GET", "/v1/snapshot", "")
 	send("DELETE", "/v1/traffic/web", "")
 	expect(integration.PortWeights{3: 10, 4: 10}, integration.PortWeights{3: 10, 4: 10}, "")
-	send("PUT", "/v1/snapshot", snapshot)
+	send("PUT", "/v1/snapshot", snapshot) // the policy stays deleted
+	expect(integration.PortWeights{3: 10, 4: 10}, integration.PortWeights{3: 10, 4: 10}, "")
+	send("PUT", "/v1/snapshot?discard-registrations", snapshot)
 	expect(all, integration.PortWeights{3: 10}, "true")
 }

@@ -20,7 +20,7 @@ const (
 	root     = integration.ManagementToken
 	tokens   = `acl { tokens { initial_management = "` + root + `", agent = "` + root + `", config_file_service_registration = "` + root + `", dns = "` + root + `" } }`
 	allowing = "acl { enabled = true }\n" + tokens
-	deny     = `acl { default_policy = "deny" }`
+	deny     = `acl { default_policy = "deny" }, encrypt_verify_incoming = false` // most clusters here have no gossip key
 	denying  = allowing + "\n" + deny
 	verify   = `tls { internal_rpc { verify_outgoing = true, verify_server_hostname = true, verify_incoming = %t } }`
 	exposed  = `client_addr = "0.0.0.0"`

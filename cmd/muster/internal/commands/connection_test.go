@@ -245,7 +245,7 @@ func TestRedirects(t *testing.T) {
 
 // Streams use the same address and token as other requests.
 func TestStreamConnection(t *testing.T) {
-	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /prefix/v1/kv/a?dc=dc2&recurse=&stale=": {Body: "[]"}})
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /prefix/v1/kv/a?dc=dc2&recurse=&show-ttl=&stale=": {Body: "[]"}})
 	for _, test := range []struct {
 		name    string
 		address string

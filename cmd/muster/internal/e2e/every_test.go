@@ -201,7 +201,7 @@ func everyCommand(t *testing.T) []tried {
 		if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		policy := clitest.WriteFile(t, "p.hcl", "")
+		policy := clitest.WriteFile(t, "p.hcl", "{}")
 		empty := filepath.Join(folder, "empty")
 		if err := os.Mkdir(empty, 0o700); err != nil {
 			t.Fatal(err)

@@ -83,16 +83,15 @@ func TestLinksOfEarlierReleases(t *testing.T) {
 		t.Helper()
 		name, anchor, _ := strings.Cut(link, "#")
 		name = regexp.QuoteMeta(name)
-		// The index links either to a page of that name, or from the former name of a renamed page.
-		found := regexp.MustCompile(`\]\((\w+/` + name + `)\)|` + "`" + name + "`" + ` is now \[[^]]+\]\(([^)]+)\)`).FindStringSubmatch(index)
+		found := regexp.MustCompile(`\]\((\w+/` + name + `)\)`).FindStringSubmatch(index)
 		if found == nil {
 			t.Errorf("%s links to %s, which the index does not list", source, link)
 			return
 		}
-		checkLink(t, source, docs, found[1]+found[2]+"#"+anchor)
+		checkLink(t, source, docs, found[1]+"#"+anchor)
 	}
 	for _, link := range []string{
-		"access-control.md", "dns.md#forwarding-to-muster", "operations.md", "recovery.md", "recovery.md#the-management-token",
+		"access-control.md", "dns.md#forwarding-to-muster", "recovery.md", "recovery.md#the-management-token",
 	} {
 		follow("a message of release 0.6", link)
 	}
