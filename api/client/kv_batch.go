@@ -46,9 +46,12 @@ type KVBatchLimits struct {
 	// Readable is true if no ACL rule hides a part of the prefix from the token. For another
 	// datacenter, also check that a list of the prefix was not filtered.
 	Readable bool
-	// UnreadablePrefixes and UnreadableKeys name the hidden parts. They are empty for another datacenter.
-	UnreadablePrefixes, UnreadableKeys []string `json:",omitempty"`
+	// Unreadable names the hidden parts. It is nil if there are none, and for another datacenter.
+	Unreadable *KVParts `json:",omitempty"`
 }
+
+// KVParts names parts of the KV store.
+type KVParts struct{ Prefixes, Keys []string }
 
 func batchPath(prefix string) string { return "/v1/kv-batch/" + (&url.URL{Path: prefix}).EscapedPath() }
 

@@ -110,18 +110,21 @@ func (x exclusions) checkRelative(prefix, dir string, stored storedKeys) error {
 }
 
 // coversUnreadable reports whether ACLs hide a part of the prefix, and all such parts are excluded.
-func (x exclusions) coversUnreadable(prefix string, limits *client.KVBatchLimits) bool {
-	for _, key := range limits.UnreadableKeys {
+func (x exclusions) coversUnreadable(prefix string, unreadable *client.KVParts) bool {
+	if unreadable == nil {
+		return false
+	}
+	for _, key := range unreadable.Keys {
 		if !x.covers(strings.TrimPrefix(key, prefix)) {
 			return false
 		}
 	}
-	for _, hidden := range limits.UnreadablePrefixes {
+	for _, hidden := range unreadable.Prefixes {
 		if !x.coversAllFrom(strings.TrimPrefix(hidden, prefix)) {
 			return false
 		}
 	}
-	return len(limits.UnreadableKeys)+len(limits.UnreadablePrefixes) > 0
+	return true
 }
 
 // coversAllFrom reports whether every path that begins with start is certainly excluded.
@@ -138,16 +141,16 @@ func (x exclusions) coversAllFrom(start string) bool {
 }
 
 // describeUnreadable names the parts of the prefix that ACLs hide, as the end of a sentence.
-func describeUnreadable(prefix string, limits *client.KVBatchLimits) string {
-	if slices.Contains(limits.UnreadablePrefixes, prefix) {
+func describeUnreadable(prefix string, unreadable *client.KVParts) string {
+	switch {
+	case unreadable == nil:
+		return "at least a part of the prefix; -exclude can cover a part only at an upgraded agent of the prefix's datacenter"
+	case slices.Contains(unreadable.Prefixes, prefix):
 		return "at least a part of the prefix"
 	}
 	var patterns []string
-	for _, hidden := range limits.UnreadablePrefixes {
+	for _, hidden := range unreadable.Prefixes {
 		patterns = append(patterns, hidden+"*")
 	}
-	if patterns = append(patterns, limits.UnreadableKeys...); patterns == nil {
-		return "at least a part of the prefix; -exclude can cover a part only at an upgraded agent of the prefix's datacenter"
-	}
-	return fmt.Sprintf("%q; exclude those keys with -exclude", patterns)
+	return fmt.Sprintf("%q; exclude those keys with -exclude", append(patterns, unreadable.Keys...))
 }
