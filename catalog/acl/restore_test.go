@@ -114,3 +114,19 @@ func TestDeletionsAreBounded(t *testing.T) {
 	remove(&Token{Secret: "login", AuthMethod: "ci"})
 	expect(map[Secret]bool{"root": true, "web": false, "0": false, "1": true, "login": false})
 }
+
+func TestInheritDeletions(t *testing.T) {
+	gone, old := &Token{Accessor: "a", Secret: "gone"}, &Token{Accessor: "b", Secret: "old"}
+	x := NewTable().Txn(nil, 1)
+	x.RecordDeletions([]mvcc.Change{{Before: gone}, {Before: old}, {Before: &Token{Secret: "again"}}}, 0)
+	x.RecordDeletions([]mvcc.Change{{After: &Token{Secret: "again"}}}, 0)
+	current := x.Commit()
+	for _, revive := range []bool{false, true} {
+		x := loadedTable(old).Txn(nil, 2)
+		x.InheritDeletions(current, revive, 0)
+		got := x.Commit()
+		if (got.bySecret("old") != nil) != revive || (got.Deletion("old") == nil) != revive || got.Deletion("gone") == nil || got.Deletion("again") != nil {
+			t.Errorf("revive = %t: got the token %v and %d records", revive, got.bySecret("old"), got.deleted.Len())
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -38,11 +39,12 @@ const (
 // version one at a time, while clients send requests to all of them.
 type upgrade struct {
 	*trial
-	objects []objectSet // one for each mix of versions
-	next    string      // the binary of the other version
-	witness *witness
-	checks  map[*proctest.Agent]map[string]*api.AgentCheck // each agent's checks before the upgrade
-	told    int                                            // number of client failures already examined
+	objects   []objectSet // one for each mix of versions
+	next      string      // the binary of the other version
+	rollsBack bool
+	witness   *witness
+	checks    map[*proctest.Agent]map[string]*api.AgentCheck // each agent's checks before the upgrade
+	told      int                                            // number of client failures already examined
 
 	stores    map[*proctest.Agent]storePorts
 	etcd      *etcdWorkload
@@ -100,6 +102,7 @@ func clientsFirst(t *testing.T, u *upgrade) {
 
 // rollBack upgrades all servers and a client agent, and returns them to the previous release.
 func rollBack(t *testing.T, u *upgrade) {
+	u.rollsBack = true
 	agents := append(slices.Clone(u.Servers), u.Clients[0])
 	u.renew(t, agents...)
 	u.next = u.Binary
@@ -283,8 +286,13 @@ func (u *upgrade) awaitChecks(t *testing.T, v *proctest.Agent) {
 func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 	t.Helper()
 	for _, v := range agents {
-		name := fmt.Sprint("before-", v.Name, "-", len(u.objects))
-		u.objects = append(u.objects, createObjects(t, v, name))
+		name := fmt.Sprint("before-", v.Name, "-", len(u.znodes))
+		// The objects include a binding rule, which ends rollbacks once all servers are upgraded.
+		if !u.rollsBack || slices.ContainsFunc(u.Servers, func(s *proctest.Agent) bool { return cmp.Or(s.Binary, u.Binary) == u.Binary }) {
+			u.objects = append(u.objects, createObjects(t, v, name))
+		} else {
+			sendChanges(t, v, []recordedChange{instanceOnOwnNode(name)})
+		}
 		u.znodes = append(u.znodes, createZnodeSet(t, v, u.stores[v], name))
 		delay := createLockDelay(t, v, name, longestLockDelay)
 		finishImport := u.useProtocol8(t, v, name)

@@ -47,7 +47,7 @@ func createObjects(t *testing.T, p *proctest.Agent, name string) objectSet {
 		{"/v1/acl/auth-method", fmt.Sprintf(`{"Name":%q,"Type":"jwt","Config":{"JWTValidationPubKeys":[%q],"JWTSupportedAlgs":["EdDSA"],
 			"BoundAudiences":["muster"],"ClaimMappings":{"sub":"name"}}}`, name, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}))},
 		{"/v1/acl/binding-rule", fmt.Sprintf(`{"AuthMethod":%q,"BindType":"role","BindName":"${value.name}","Selector":"value.name != nobody"}`, name)},
-		{"/v1/catalog/register", fmt.Sprintf(`{"Node":%[1]q,"Address":"127.0.0.9","Service":{"Service":%[1]q,"Port":81},"Check":{"Name":"up","Status":"passing"}}`, name)},
+		instanceOnOwnNode(name),
 		{"/v1/kv/" + name + "/ttl?ttl=24h", "temporary"},
 	})
 	query := &api.PreparedQueryDefinition{Name: name, Service: api.ServiceQuery{Service: name, OnlyPassing: true}, DNS: api.QueryDNSOptions{TTL: "7s"}}
@@ -66,6 +66,11 @@ func createObjects(t *testing.T, p *proctest.Agent, name string) objectSet {
 	set := objectSet{Name: name, Secret: token.SecretID, Session: session}
 	set.login(t, p)
 	return set
+}
+
+// instanceOnOwnNode registers a service and a node, both with the given name.
+func instanceOnOwnNode(name string) recordedChange {
+	return recordedChange{"/v1/catalog/register", fmt.Sprintf(`{"Node":%[1]q,"Address":"127.0.0.9","Service":{"Service":%[1]q,"Port":81},"Check":{"Name":"up","Status":"passing"}}`, name)}
 }
 
 // login returns the secret of a new token from the set's auth method.

@@ -142,3 +142,32 @@ func TestSyncMakesTheKeysEqualTheFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestPatternsAreRelative(t *testing.T) {
+	for _, c := range []struct {
+		patterns, stored string
+		fails            bool
+	}{
+		{"p/secrets", "secrets/a", true},
+		{"/config/secrets/", "secrets/a", true},
+		{"p/secrets", "other", false},
+		{"p/secrets secrets", "secrets/a", false},
+		{"p/secrets", "secrets/a p/secrets", false},
+		{"/p/", "a", false},
+	} {
+		var x exclusions
+		for pattern := range strings.FieldsSeq(c.patterns) {
+			if err := x.add(pattern); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := x.checkRelative("p/", "./config", storedOf(c.stored)); (err != nil) != c.fails {
+			t.Errorf("%s with the keys %s: got %v", c.patterns, c.stored, err)
+		}
+	}
+	for _, text := range []string{"./a", "a/../b", "a//b", "a ", "[[:digit:]]"} {
+		if new(exclusions).add(text) == nil {
+			t.Errorf("the pattern %q is accepted", text)
+		}
+	}
+}
