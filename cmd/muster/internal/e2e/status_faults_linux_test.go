@@ -159,7 +159,7 @@ func TestNetnsStatusNamesEveryError(t *testing.T) {
 				servers, clients = 3, 0
 			}
 			x := &faultyCluster{netnsCluster: newNetnsCluster(t, network, "", 1, servers, clients)}
-			x.HCL += fmt.Sprintf("\n"+`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q } }`, statusToken)
+			x.HCL += fmt.Sprintf("\n"+`encrypt_verify_incoming = false, acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q } }`, statusToken)
 			for _, a := range x.Agents() {
 				a.Token = statusToken
 			}
