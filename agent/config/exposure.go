@@ -56,7 +56,7 @@ func (c *Config) ExposuresGiven(demandsKey bool) []Exposure {
 		return out
 	}
 	if c.Server && server != "" && !c.TLS.Internal.VerifyIncoming {
-		add("server-port-open", "any client that can reach %s can impersonate an agent", server, `set encrypt to a key from "muster keygen", or set tls.internal_rpc.verify_incoming = true`)
+		add("server-port-open", "any client that can reach %s can impersonate an agent", server, `set encrypt to a key from "muster keygen", or set both verify_incoming and verify_outgoing in tls.internal_rpc`)
 	}
 	if c.AutoEncrypt.AllowTLS && server != "" && (!c.ACL.Enabled || c.ACL.Open) {
 		add("auto-encrypt-open", "any client that can reach %s can obtain a client agent's certificate (auto_encrypt.allow_tls)", server, `enable ACLs with default_policy = "deny"`)

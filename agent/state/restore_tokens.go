@@ -56,7 +56,7 @@ func (v *View) WithTokenEdits(edits TokenEdits) *View {
 // errManagerDeleted refuses a restore that could leave the operator without a management token. The
 // leader then plans the restore again.
 var errManagerDeleted = &mvcc.Error{Code: mvcc.NotReady,
-	Text: "the restore had no effect, because a management token of the snapshot was deleted while it was uploaded; restore again"}
+	Text: "the restore had no effect, because a management token of the snapshot was deleted during the upload; restore again"}
 
 // keepDeletions is the part of a [Restore] that keeps the records of the replaced state old. The
 // leader has already omitted the deleted tokens, except for those deleted during the upload.

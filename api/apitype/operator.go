@@ -199,8 +199,8 @@ type RestoreReport struct {
 	// because the cluster has deleted them. OmittedTokens may list only some of those tokens.
 	OmittedTokenCount int
 	OmittedTokens     []UndoneToken `json:",omitempty"`
-	// KeptTokenCount is 1 if the restore keeps the caller's token, which KeptTokens then lists. It
-	// does so if it omits a management token, and the caller's token is none in the snapshot.
+	// KeptTokenCount is 1 if the restore keeps the caller's token, which KeptTokens then lists. A restore
+	// keeps that token if it omits a management token, and the caller would otherwise lose acl:write.
 	KeptTokenCount int
 	KeptTokens     []UndoneToken `json:",omitempty"`
 	// KeptPolicyCount is the number of current traffic policies that the restore keeps. KeptPolicies
