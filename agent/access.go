@@ -138,6 +138,7 @@ func (a *accessControl) forLeader(running func() *config.Config) *leader.Access 
 	return &leader.Access{
 		Management: func() string { return running().ACL.InitialManagement },
 		Agents:     func() map[string]string { return running().ACL.InitialAgents },
+		Join:       func() string { return running().ACL.InitialJoin },
 		Datacenter: a.config.Datacenter,
 		NewID:      func() string { return uuid.NewV4().String() },
 	}

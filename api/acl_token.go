@@ -35,7 +35,7 @@ func readToken(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingAccessor)
 	}
-	if !acl.IsUUID(c.id()) {
+	if stored, _ := acl.SplitAccessor(c.id()); !acl.IsUUID(stored) {
 		return nil, refuse(http.StatusInternalServerError, "Invalid AccessorID %q: it is not a UUID", c.rest)
 	}
 	q := &acl.TokenQuery{Accessor: c.id()}
@@ -85,8 +85,8 @@ func changeToken(c *call) (any, error) {
 		c.rest = accessor
 		return cloneToken(c)
 	}
-	if c.rest == "" {
-		return nil, badRequest(textMissingAccessor)
+	if err := c.checkStoredToken(); err != nil {
+		return nil, err
 	}
 	body, err := c.decodeToken()
 	if err != nil {
@@ -106,6 +106,9 @@ func changeToken(c *call) (any, error) {
 // cloneToken creates a token that has the same permissions as an existing token, but a new accessor
 // ID and secret.
 func cloneToken(c *call) (any, error) {
+	if err := c.checkStoredToken(); err != nil { // the clone of a node token would be a join token
+		return nil, err
+	}
 	var body struct{ Description string }
 	if err := c.decodeAs(textTokenDecodeFailed, &body); err != nil {
 		return nil, hintTenancy(err)
@@ -135,10 +138,22 @@ func cloneToken(c *call) (any, error) {
 }
 
 func deleteToken(c *call) (any, error) {
-	if c.rest == "" {
-		return nil, badRequest(textMissingAccessor)
+	if err := c.checkStoredToken(); err != nil {
+		return nil, err
 	}
 	return c.deleteRow(&acl.DeleteToken{Accessor: c.id()})
+}
+
+// checkStoredToken returns an error if the path lacks an accessor ID, or names a node token.
+func (c *call) checkStoredToken() error {
+	if c.rest == "" {
+		return badRequest(textMissingAccessor)
+	}
+	if join, node := acl.SplitAccessor(c.id()); node != "" && acl.IsUUID(join) {
+		return badRequest(`A node token cannot be changed, cloned or deleted, because it is derived from the join token %s. `+
+			`To end the writes of this host, add node %q { policy = "read" } to the policy of the join token`, join, node)
+	}
+	return nil
 }
 
 func (c *call) decodeToken() (*token, error) {

@@ -27,6 +27,8 @@ type ACL struct {
 	PersistTokens bool
 	// InitialManagement is the secret of the management token that the leader creates, or empty.
 	InitialManagement string
+	// InitialJoin is the secret of the join token that the first leader creates, or empty.
+	InitialJoin string
 	// InitialAgents maps node names to the secrets of the agent tokens that the first leader
 	// creates.
 	InitialAgents map[string]string
@@ -50,6 +52,7 @@ func (r *resolver) acl() {
 		ReplicateTokens:   r.boolean("acl.enable_token_replication"),
 		PersistTokens:     r.boolean("acl.enable_token_persistence"),
 		InitialManagement: r.token("initial_management"),
+		InitialJoin:       r.token("initial_join"),
 		InitialAgents:     r.initialAgents(),
 		Tokens:            map[string]string{},
 	}
@@ -64,9 +67,16 @@ func (r *resolver) acl() {
 	if c.InitialManagement != "" && !acl.IsUUID(c.InitialManagement) {
 		r.note("acl.tokens.initial_management", " is not a UUID and may be easier to guess")
 	}
+	switch {
+	case c.InitialJoin == "":
+	case !acl.IsUUID(c.InitialJoin):
+		r.fail("acl.tokens.initial_join", " is not a lowercase UUID")
+	case c.InitialJoin == c.InitialManagement:
+		r.fail("acl.tokens.initial_join", " must differ from acl.tokens.initial_management")
+	}
 	if c.Enabled && r.out.PrimaryDatacenter != r.out.Datacenter {
 		const ignored = " has no effect in a secondary datacenter that gets its tokens from the primary datacenter %q"
-		if c.InitialManagement != "" {
+		if c.InitialManagement != "" && c.InitialJoin == "" { // "muster setup join" sets both keys in every datacenter
 			r.noteAs(incident.ConfigIgnored, "acl.tokens.initial_management", ignored, r.out.PrimaryDatacenter)
 		}
 		if len(c.InitialAgents) > 0 {

@@ -149,3 +149,16 @@ func (f File) split() (lists, others File) {
 	}
 	return lists, others
 }
+
+// CheckFragment returns an error if an agent would reject the settings in text, which is HCL or JSON.
+// The settings need not be complete. name describes their source in the error.
+func CheckFragment(name, text string) error {
+	errs, h := &problems{}, thisHost()
+	h.starts = false
+	all := merge(merge(fragment(builtIn, defaults, errs), fragment(builtIn, devDefaults, errs)), fragment(name, text, errs))
+	if err := errs.err(); err != nil {
+		return err
+	}
+	(&resolver{in: all, host: h, errs: errs, partial: true, out: &Config{Dev: true}}).resolve()
+	return errs.err()
+}

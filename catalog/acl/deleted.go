@@ -46,9 +46,15 @@ func (d *DeletedToken) orderKey() string {
 	return string(append(binary.BigEndian.AppendUint64([]byte{byte(d.Rank)}, d.Index), d.Digest...))
 }
 
-// Deletion returns the record of the deletion of the token with a secret, or nil.
+// Deletion returns the record of the deletion of the token with a secret, or nil. For a node token,
+// it returns the record of the join token.
 func (t *Table) Deletion(s Secret) *DeletedToken {
-	d, _ := t.deleted.Get(secretKey(s), nil)
+	d, ok := t.deleted.Get(secretKey(s), nil)
+	if join, node := s.NodeTokenParts(); !ok && node != "" {
+		for _, d := range t.deleted.Prefix(join, nil) {
+			return d
+		}
+	}
 	return d
 }
 

@@ -18,7 +18,7 @@ func (t *Table) MissingFrom(other *Table, now int64) (missing []*Token) {
 // Manages reports whether a token has acl:write in a datacenter, according to the policies and
 // roles of t. Such a token is a management token, because it can give itself any other permission.
 func (t *Table) Manages(token *Token, datacenter string) bool {
-	a, err := t.authorizer(token, Scope{Datacenter: datacenter})
+	a, err := t.authorizer(identity{token: token}, Scope{Datacenter: datacenter})
 	return err == nil && a.Decide(ACL, "", Write).Allowed
 }
 

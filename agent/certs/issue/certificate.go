@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"time"
 )
 
 // Role is the kind of holder that a certificate is for. It is the first label of the certificate's
@@ -66,6 +67,21 @@ func (a *Authority) issue(template *x509.Certificate) (Pair, error) {
 		return Pair{}, err
 	}
 	return pair, a.verify(pair)
+}
+
+// SelfSigned creates a private key, and a certificate for it that needs no CA. The certificate is
+// valid from 1970 on, so that a host with a wrong clock accepts it.
+func SelfSigned(request Request) (Pair, error) {
+	template, err := request.template()
+	if err != nil {
+		return Pair{}, err
+	}
+	template.NotBefore = time.Unix(0, 0)
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return Pair{}, err
+	}
+	return sign(template, template, key, key)
 }
 
 // Renew issues a new certificate with a new private key, for the same names as certificate. The old

@@ -17,7 +17,9 @@ type Access struct {
 	// Management returns the configured secret of the initial management token, or "".
 	Management func() string
 	// Agents returns the configured secrets of the initial agent tokens, by node name.
-	Agents     func() map[string]string
+	Agents func() map[string]string
+	// Join returns the configured secret of the initial join token, or "".
+	Join       func() string
 	Datacenter string
 	// NewID returns a random UUID.
 	NewID func() string
@@ -115,14 +117,21 @@ func (d *Deps) installTokens(ctx context.Context) {
 	logged := ""
 	for d.ownsTokens() {
 		now := d.Now().UnixNano()
+		first, join := !d.View().ACL.Begun(), d.Access.Join()
 		var management *acl.Token
-		if secret := d.Access.Management(); secret != "" {
+		// "muster setup join" leaves the management token's secret in the configuration for good. If
+		// each leader created that token, an election would bring it back after its deletion.
+		if secret := d.Access.Management(); secret != "" && (first || join == "") {
 			token := acl.ManagementToken(d.Access.NewID(), acl.Secret(secret), "Initial Management Token", now)
 			management = &token
 		}
 		install := acl.NewInstall(now, management)
-		if !d.View().ACL.Begun() { // only once: a token that is missing later was deleted
+		if first { // a token that is missing later was deleted
 			install.Tokens = append(install.Tokens, d.agentTokens(now)...)
+		}
+		if first && join != "" {
+			policy, token := acl.NewJoinToken(d.Access.NewID(), d.Access.NewID(), acl.Secret(join), now)
+			install.Policies, install.Tokens = append(install.Policies, policy), append(install.Tokens, token)
 		}
 		if !d.View().ACL.Lacks(install) {
 			return

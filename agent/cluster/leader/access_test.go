@@ -25,7 +25,7 @@ func TestTokens(t *testing.T) {
 			d := w.deps()
 			d.Logger = slog.New(slog.NewTextHandler(w, nil))
 			number := 1
-			d.Access = &Access{Management: func() string { return root }, Datacenter: "dc1",
+			d.Access = &Access{Management: func() string { return root }, Join: func() string { return "" }, Datacenter: "dc1",
 				Agents: func() map[string]string { return map[string]string{"web-1": agent} },
 				NewID:  func() string { number += 2; return fmt.Sprintf("11111111-2222-4333-8444-5555555555%02d", number) }}
 			go d.manageTokens(ctx)

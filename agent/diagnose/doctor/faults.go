@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/auth/access"
 	"github.com/muster-sd/muster/agent/diagnose/remedy"
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -174,6 +175,12 @@ func (f *findings) checkFaults(r Report) {
 			continue
 		}
 		fix, command := f.remedyFor(r.Node, fault)
+		switch {
+		case k == kindAgentTokenDenied && r.Tokens.AgentJoined, k == kindDNSTokenDenied && r.Tokens.DNSJoined:
+			fix, command = access.WeakNodeTokenFix, joinTokensCommand
+		case k == kindBackupToken && r.Tokens.AgentJoined:
+			fix, command = `Put a management token into the field "management" of the servers' secret, and repeat the setup of that host.`, "sudo muster setup join < server.secret"
+		}
 		detail := f.detail(r.Node, strings.TrimSuffix(fault.Detail, "."))
 		if k.private && !f.readsAll() {
 			detail = " (the details require acl:write)"

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/agent/auth/access"
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
@@ -333,12 +334,13 @@ func (f *findings) checkRejected(r Report) {
 			out.Fix = `If it checks one service, move it into that service's definition. Otherwise set a token with node:write as its "token". Then reload the agent.`
 			out.Command = "muster acl token create " + nodeIdentity(r.Node, f.datacenter)
 		case e.Service != "" && e.Permission == "node:write":
-			out.Fix = "The node is not in the catalog. Repair its agent token, which registers it."
-			out.Command = "muster acl token create " + nodeIdentity(r.Node, f.datacenter)
+			out.Fix, out.Command = f.agentTokenRemedy(r, "The node is not in the catalog. Repair its agent token, which registers it.")
 		case e.Full:
 			out.Fix = "Free memory or disk space on the servers, as the findings about them describe. The agent then registers it again."
 		case e.Cause != "":
 			out.Fix, out.Command = fmt.Sprintf("Correct the definition (%s), and reload the agent.", e.Cause), reloadCommand
+		case r.Tokens.AgentJoined && r.Tokens.AgentInvalid:
+			out.Fix, out.Command = access.InvalidNodeTokenFix, joinTokensCommand
 		case r.ACLs && e.Service != "":
 			out.Fix = fmt.Sprintf(`Create a suitable token, set it as "token" in the definition, and run "%s" on that host.`, reloadCommand)
 			out.Command = "muster acl token create -service-identity=" + shell.Quote(e.Service)
@@ -346,8 +348,7 @@ func (f *findings) checkRejected(r Report) {
 				out.Fix += " For labelled containers, set it as acl.tokens.config_file_service_registration instead."
 			}
 		case r.ACLs:
-			out.Fix = `Create a suitable token, and set it on that host as acl.tokens.agent, or as "token" in a check's definition.`
-			out.Command = "muster acl token create " + nodeIdentity(r.Node, f.datacenter)
+			out.Fix, out.Command = f.agentTokenRemedy(r, `Create a suitable token, and set it on that host as acl.tokens.agent, or as "token" in a check's definition.`)
 		}
 		f.relate(out, relation{needsSpace: e.Full})
 	}

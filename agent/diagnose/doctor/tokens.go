@@ -22,6 +22,8 @@ type TokenFaults struct {
 	AgentInvalid, DNSInvalid bool `json:",omitempty"`
 	// DNSBlind is set if the DNS token lacks the permissions to read any instance.
 	DNSBlind bool `json:",omitempty"`
+	// AgentJoined is set if the agent token is a node token, and DNSJoined if the DNS token is one.
+	AgentJoined, DNSJoined bool `json:",omitempty"`
 	// Untested is set if a token could not be resolved in time.
 	Untested bool `json:",omitempty"`
 }
@@ -88,6 +90,7 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	}
 	tested, complete := testTokens(ctx, p.Access, tokens)
 	out.Untested = !complete
+	out.AgentJoined, out.DNSJoined = acl.Secret(p.Tokens.Agent()).IsNodeToken(), acl.Secret(p.Tokens.DNS()).IsNodeToken()
 	test := func(token string) (*acl.Authorizer, bool) { return tested[token].caller, tested[token].invalid }
 	var agent, dns *acl.Authorizer
 	agent, out.AgentInvalid = test(p.Tokens.Agent())
@@ -148,20 +151,45 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 }
 
 func (f *findings) checkTokens(r Report) {
-	add := func(kind, summary, key, flag string) {
-		f.relate(apitype.Finding{Kind: kind, Node: r.Node, Summary: fmt.Sprintf(summary, r.Node),
-			Fix: fmt.Sprintf(`Create a token, set it as acl.tokens.%s on that host, and reload the agent. If the old one was set through the API, use "muster acl set-agent-token %[1]s" instead. `+
-				`"muster setup acl" creates generated tokens, and "muster setup rotate-token" replaces deleted ones.`, key),
-			Command: "muster acl token create " + flag}, relation{terse: true})
+	add := func(kind *kind, summary, fix, command string) {
+		f.relate(apitype.Finding{Kind: kind.code, Node: r.Node, Summary: fmt.Sprintf(summary, r.Node), Fix: fix, Command: command}, relation{terse: true})
 	}
-	const dnsPolicy = "-templated-policy=builtin/dns"
+	dnsRemedy := func(nodeTokenFix string) (fix, command string) {
+		if r.Tokens.DNSJoined {
+			return nodeTokenFix, joinTokensCommand
+		}
+		return replaceTokenFix("dns"), "muster acl token create -templated-policy=builtin/dns"
+	}
 	if r.Tokens.DNSInvalid {
-		add(kindDNSToken.code, "The DNS token of %s is invalid, so its DNS queries fail unless it holds their results.", "dns", dnsPolicy)
+		fix, command := dnsRemedy(access.InvalidNodeTokenFix)
+		add(kindDNSToken, "The DNS token of %s is invalid, so its DNS queries fail unless it holds their results.", fix, command)
 	}
 	if r.Tokens.DNSBlind {
-		add(kindDNSBlind.code, "The DNS token of %s can read no instance, so its DNS responses are empty.", "dns", dnsPolicy)
+		fix, command := dnsRemedy(access.WeakNodeTokenFix)
+		add(kindDNSBlind, "The DNS token of %s can read no instance, so its DNS responses are empty.", fix, command)
 	}
 	if r.Tokens.AgentInvalid {
-		add(kindAgentToken.code, "The agent token of %s is invalid, so it cannot sync its node.", "agent", nodeIdentity(r.Node, f.datacenter))
+		fix, command := f.agentTokenRemedy(r, replaceTokenFix("agent"))
+		add(kindAgentToken, "The agent token of %s is invalid, so it cannot sync its node.", fix, command)
 	}
+}
+
+// joinTokensCommand shows the join tokens with their policies.
+const joinTokensCommand = "muster acl token list"
+
+func replaceTokenFix(key string) string {
+	return fmt.Sprintf(`Create a token, set it as acl.tokens.%s on that host, and reload the agent. If the old one was set through the API, use "muster acl set-agent-token %[1]s" instead. `+
+		`"muster setup acl" creates generated tokens, and "muster setup rotate-token" replaces deleted ones.`, key)
+}
+
+// agentTokenRemedy returns the remedy for an agent that cannot write its node. storedFix applies if
+// the agent token is not a node token.
+func (f *findings) agentTokenRemedy(r Report, storedFix string) (fix, command string) {
+	switch {
+	case !r.Tokens.AgentJoined:
+		return storedFix, "muster acl token create " + nodeIdentity(r.Node, f.datacenter)
+	case r.Tokens.AgentInvalid:
+		return access.InvalidNodeTokenFix, joinTokensCommand
+	}
+	return access.WeakNodeTokenFix, joinTokensCommand
 }

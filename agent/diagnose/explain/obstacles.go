@@ -78,7 +78,7 @@ func (x *explanation) dnsOmission(ctx context.Context, out *apitype.DNSVerdict, 
 	}
 	if fault != "" {
 		out.Omitted, out.Remark = true, fmt.Sprintf("the DNS token of agent %s %s", x.Node, fault)
-		out.Fix = replaceAgentToken("-templated-policy=builtin/dns", "dns", x.Node)
+		out.Fix = x.tokenFix(x.Tokens.DNS(), replaceAgentToken("-templated-policy=builtin/dns", "dns", x.Node))
 	}
 }
 
@@ -106,13 +106,13 @@ func (x *explanation) syncObstacle(ctx context.Context, here *local.InstanceStat
 	if x.checksTokens() {
 		if token, ok := x.ServiceToken(here.Service.ID); ok {
 			if fault := x.tokens.fault(ctx, token, acl.Service, here.Service.Name, acl.Write); fault != "" {
-				return &apitype.SyncProblem{Cause: "its ACL token " + fault + ", so the servers will reject its next change", Fix: replaceServiceToken(here)}
+				return &apitype.SyncProblem{Cause: "its ACL token " + fault + ", so the servers will reject its next change", Fix: x.tokenFix(token, replaceServiceToken(here))}
 			}
 		}
 		if fault := x.tokens.fault(ctx, x.Tokens.Agent(), acl.Node, x.Node, acl.Write); fault != "" {
 			return &apitype.SyncProblem{
 				Cause: fmt.Sprintf("the agent token of %s %s, so the agent cannot sync its node", x.Node, fault),
-				Fix:   replaceAgentToken("-node-identity="+safeName(x.Node)+":"+x.Datacenter, "agent", x.Node),
+				Fix:   x.tokenFix(x.Tokens.Agent(), replaceAgentToken("-node-identity="+safeName(x.Node)+":"+x.Datacenter, "agent", x.Node)),
 			}
 		}
 	}
@@ -126,6 +126,18 @@ func (x *explanation) syncObstacle(ctx context.Context, here *local.InstanceStat
 		}
 	}
 	return nil
+}
+
+// tokenFix returns the remedy for a token in which [ownTokens.fault] has found a fault. storedFix
+// applies unless the token is a node token.
+func (x *explanation) tokenFix(token, storedFix string) string {
+	switch {
+	case !acl.Secret(token).IsNodeToken():
+		return storedFix
+	case x.tokens.resolved[token].err != nil:
+		return access.InvalidNodeTokenFix
+	}
+	return access.WeakNodeTokenFix
 }
 
 func replaceAgentToken(flag, kind, node string) string {

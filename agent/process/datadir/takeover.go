@@ -17,9 +17,8 @@ import (
 // The gossip state is normally in serfDir. In a directory that was taken over from Consul, serfDir
 // belongs to Consul, so Muster uses gossipDir.
 const (
-	serfDir     = "serf"
-	gossipDir   = "gossip"
-	keyringFile = "local.keyring"
+	serfDir   = "serf"
+	gossipDir = "gossip"
 )
 
 // OpenClient is like [Open], but for a client agent, which may also take over the directory of a
@@ -84,14 +83,14 @@ func isConsulClient(path string) bool {
 // Consul would never mark the node as failed, and the two member lists would merge.
 func checkGossipKey(path string, key []byte) error {
 	const fix = `set encrypt to the Muster cluster's key, which must differ from Consul's ("muster keygen" creates one)`
-	file := filepath.Join(path, serfDir, keyringFile)
+	file := filepath.Join(path, serfDir, KeyringFile)
 	keys, err := readKeyring(file)
 	switch {
 	case err != nil:
 		return fmt.Errorf("cannot compare encrypt with Consul's gossip keys in %s: %w", file, err)
 	case slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) }):
 		return fmt.Errorf("encrypt is one of Consul's gossip keys in %s, so the two clusters would mix: %s", file, fix)
-	case len(keys) > 0 || len(key) > 0 || exists(path, gossipDir, keyringFile):
+	case len(keys) > 0 || len(key) > 0 || exists(path, gossipDir, KeyringFile):
 		return nil
 	case exists(path, formatFile) && !exists(path, serfDir):
 		return nil // the operator removed Consul's state after the migration

@@ -43,6 +43,7 @@ export function Grant({ path, version, editing }) {
   const address = `/v1/acl/${kinds[kind]}/${escape(id)}`;
   const { value: g, headers, error } = useRead(editing ? address : `${address}?stale`, version);
   const hasDraft = useDrafts()(draftID(kind, id));
+  const join = kind === 'tokens' && rest.length > 1 && rest[0]; // the accessor ID of a node token is JOIN/NODE
   const denied = useDenied('acl');
   const [run, busy, failure] = useWork();
   const name = g?.Name || g?.Description || id;
@@ -60,7 +61,8 @@ export function Grant({ path, version, editing }) {
     }
   };
   return html`<${Head} view=${`access/${kind}`} kind=${kinds[kind]} name=${name}>${g.Name && html`<p class="quiet">${g.Description}</p>`}
-      ${denied ? html`<p class="quiet">${denied}</p>` : html`<div class="buttons">
+      ${join ? html`<p class="quiet">This token is derived from a <a href=${link('access', `tokens/${join}`)}>join token</a>. It has that token's permissions, but writes only its own node, and cannot use ACLs.</p>`
+    : denied ? html`<p class="quiet">${denied}</p>` : html`<div class="buttons">
         <a class="button" href=${link('access', path, { edit: '' })}>Edit</a><button type="button" disabled=${busy} onClick=${remove}>Delete</button></div>`}<//>
     <${Problem} error=${failure} /><${Problem} error=${error} />
     ${warning && html`<p class="warning">Warning: ${warning}</p>`}

@@ -70,6 +70,8 @@ type Connection struct {
 	// createsToken is set for commands that print a new token. Their output may be redirected to
 	// the token file, so for them an empty token file in the environment is not an error.
 	createsToken bool
+	// nodeTokenFile is empty unless the command has called [Connection.UseNodeToken].
+	nodeTokenFile string
 	// flags is the flag set that was passed to Define, or nil. Warnings are written to its output.
 	flags *flag.FlagSet
 	// tokenWarning ensures that the warning about an ignored token is printed only once, even if
@@ -280,6 +282,9 @@ func (c *Connection) secret() (string, error) {
 		return token, nil
 	}
 	variable, token := c.variable("HTTP_TOKEN")
+	if token == "" {
+		return c.nodeToken(), nil
+	}
 	return trimSecret(token, variable)
 }
 

@@ -5,9 +5,11 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -71,7 +73,12 @@ func (t *tokenRef) find(client *api.Client, q *api.QueryOptions) (string, error)
 		return "", errors.New("-accessor-id is required")
 	}
 	list := idsOf(client.ACL().TokenList, q, func(t *api.ACLTokenListEntry) string { return t.AccessorID })
-	return expandID("token", t.accessor, list)
+	stored, node := acl.SplitAccessor(strings.ToLower(t.accessor))
+	if node == "" {
+		return expandID("token", t.accessor, list)
+	}
+	join, err := expandID("token", stored, list)
+	return join + "/" + node, err
 }
 
 type cloneTokenRunner struct {

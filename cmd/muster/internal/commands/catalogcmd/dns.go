@@ -43,6 +43,7 @@ type dnsRunner struct {
 
 func (r *dnsRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
+	r.connection.UseNodeToken()
 	r.format.Define(flags)
 }
 
@@ -89,6 +90,9 @@ func (r *dnsRunner) Run(streams cli.Streams, args []string) error {
 	response, err := r.fetch(args[0], query)
 	if err != nil {
 		return fmt.Errorf("cannot explain the DNS answer for %q: %w", args[0], err)
+	}
+	if len(response.Answers) == 0 {
+		r.connection.HintTokenless(streams.Err, instancePermissions)
 	}
 	if r.format == cli.FormatJSON {
 		err = cli.PrintJSON(streams.Out, response)

@@ -74,6 +74,7 @@ type statusRunner struct {
 
 func (r *statusRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
+	r.connection.UseNodeToken()
 	r.connection.DefineServer(flags)
 	flags.BoolVar(&r.all, "all", false, "List healthy services too, and more causes and changes.")
 	r.format.Define(flags)
@@ -100,7 +101,9 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	case err != nil:
 		return fmt.Errorf("cannot read the status: %w; run \"muster doctor\" for the cause", err)
 	}
-	if o.Restricted && !allServicesHidden(o) {
+	if allServicesHidden(o) {
+		r.connection.HintTokenless(streams.Err, instancePermissions)
+	} else if o.Restricted {
 		cli.HintHidden(streams.Err, instancePermissions)
 	}
 	report := statusReport{Overview: o, out: streams.Out, all: r.all, now: r.now()}
@@ -120,6 +123,8 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	switch {
 	case err != nil:
 		return err
+	case allServicesHidden(o) && r.connection.Tokenless():
+		return errors.New("ACLs hide all services, so their status is unknown")
 	case allServicesHidden(o):
 		return errors.New("ACLs hide all services, so their status is unknown. Pass a token that has " + instancePermissions +
 			" with -token-file or MUSTER_HTTP_TOKEN_FILE")

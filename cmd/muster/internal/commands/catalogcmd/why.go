@@ -65,6 +65,7 @@ type whyRunner struct {
 
 func (r *whyRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
+	r.connection.UseNodeToken()
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.node, "node", "", "Show only instances on the node with this `name`.")
 	flags.BoolVar(&r.all, "all", false, "List each instance instead of summaries.")
@@ -104,6 +105,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 			return fmt.Errorf("no service is named %q, and it cannot be explained as an instance ID: %w", r.id, err)
 		}
 		if response == nil {
+			r.connection.HintTokenless(streams.Err, instancePermissions)
 			defer examined().printDataLoss(streams.Err)
 		}
 		if response == nil && len(unsynced) > 0 {

@@ -62,6 +62,9 @@ func (r *reloadRunner) Run(streams cli.Streams, _ []string) error {
 		return r.connection.AddressError(err)
 	}
 	if err := client.Agent().Reload(); err != nil {
+		if status, _ := errors.AsType[api.StatusError](err); status.Code == http.StatusForbidden {
+			err = fmt.Errorf(`%w; on the agent's host, "sudo systemctl reload muster" needs no token`, err)
+		}
 		return fmt.Errorf("cannot reload the configuration: %w", err)
 	}
 	fmt.Fprintln(streams.Out, "Configuration reload triggered")

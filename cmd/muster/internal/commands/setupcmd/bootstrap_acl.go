@@ -124,7 +124,7 @@ func aclFiles(dir string, agent newAgent, shared bool) ([]file, error) {
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, file{backupEnvironment, []byte("MUSTER_HTTP_TOKEN=" + secret + "\n")})
+		files = append(files, backupTokenFile(secret))
 	}
 	settings, err := agentTokens(filepath.Join(dir, tokensDir)).settings(agent.name, agent.server, dns)
 	return append(files, file{aclConfig, []byte(settings)}), err

@@ -232,8 +232,9 @@ func (r *setupACLRunner) readSecrets(tokens []plannedToken) (_ []plannedToken, e
 // endpoint is the HTTPS port of a server, and the files that give an operator access to it.
 type endpoint struct {
 	url, ca, token string
-	pair           keyfiles.Pair
-	all            []string // the URLs of all servers
+	pair           keyfiles.Pair // the zero value if the server needs no client certificate
+	serverName     string        // the name in the server's certificate, or "" if that has the server's address
+	all            []string      // the URLs of all servers
 }
 
 func (c *cluster) endpoint(dir string, address netip.Addr) endpoint {
@@ -288,18 +289,35 @@ func (e endpoint) client() (*api.Client, error) {
 	return client, err
 }
 
-// save writes a shell script that exports the endpoint as the CLI's environment variables.
-func (e endpoint) save(streams cli.Streams, path string) error {
-	text := "# Load this file with the shell's \".\" command to manage the cluster.\nexport MUSTER_HTTP_ADDR='" + e.url + "'\n"
-	text += "export MUSTER_HTTP_FALLBACK_ADDRS=" + shellQuote(strings.Join(e.all, ",")) + "\n"
+// script returns a shell script that exports the endpoint as the CLI's environment variables. It also
+// clears those that the script of another cluster may have set.
+func (e endpoint) script() ([]byte, error) {
+	text := "# Load this file with the shell's \".\" command to manage the cluster.\n"
+	export := func(name, value string) { text += fmt.Sprintf("export MUSTER_%s=%s\n", name, shellQuote(value)) }
+	export("HTTP_ADDR", e.url)
+	export("HTTP_FALLBACK_ADDRS", strings.Join(e.all, ","))
+	export("TLS_SERVER_NAME", e.serverName)
 	for _, variable := range [][2]string{{"CACERT", e.ca}, {"CLIENT_CERT", e.pair.Certificate}, {"CLIENT_KEY", e.pair.Key}, {"HTTP_TOKEN_FILE", e.token}} {
+		if variable[1] == "" {
+			export(variable[0], "")
+			continue
+		}
 		absolute, err := filepath.Abs(variable[1])
 		if err != nil {
-			return err
+			return nil, err
 		}
-		text += fmt.Sprintf("export MUSTER_%s=%s\n", variable[0], shellQuote(absolute))
+		export(variable[0], absolute)
 	}
-	if err := atomicfile.Replace(path, unfinishedFile, []byte(text), 0o600); err != nil {
+	return []byte(text), nil
+}
+
+// save writes the endpoint's script to a file.
+func (e endpoint) save(streams cli.Streams, path string) error {
+	text, err := e.script()
+	if err != nil {
+		return err
+	}
+	if err := atomicfile.Replace(path, unfinishedFile, text, 0o600); err != nil {
 		return err
 	}
 	fmt.Fprintf(streams.Out, "==> Saved %s\nTo manage the cluster from this shell, run: . %[1]s\n", path)
