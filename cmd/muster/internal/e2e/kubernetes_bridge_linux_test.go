@@ -32,7 +32,7 @@ func TestKubernetesBridge(t *testing.T) {
 	f := threeServers(t)
 	for i, k := range []*kubeCluster{east, west} {
 		k.await(t)
-		k.apply(t, "kubernetes-bridge.yaml")
+		k.installBridge(t)
 		k.createWeb(t, fmt.Sprintf("10.%d.0.", i+1))
 	}
 	proxy := startKubeProxy(t, east)
@@ -161,14 +161,14 @@ func TestKubernetesBridge(t *testing.T) {
 	})
 
 	step("denied access", func(t *testing.T) {
-		east.must(t, "DELETE", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/muster-bridge", "", nil)
+		east.must(t, "DELETE", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/muster-bridge:muster-bridge", "", nil)
 		east.awaitAccess(t, eastJWT, http.StatusForbidden)
 		proxy.interrupt()() // an open watch is not authorized again
 		expectKubeWhy(t, at, "bridge east is frozen", "403 Forbidden")
 		west.replaceOldest(t)
 		expectExact(t)
 		east.replaceOldest(t)
-		east.apply(t, "kubernetes-bridge.yaml")
+		east.installBridge(t)
 		expectExact(t)
 	})
 
@@ -333,7 +333,7 @@ func TestKubernetesNamespacesShareAName(t *testing.T) {
 	t.Parallel()
 	k, f := launchKube(t), threeServers(t)
 	k.await(t)
-	k.apply(t, "kubernetes-bridge.yaml")
+	k.installBridge(t)
 	jwt, ca := k.credentials(t)
 	leader := f.Leader(t)
 	at := f.Followers(leader)[0]

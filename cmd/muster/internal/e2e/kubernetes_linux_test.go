@@ -11,8 +11,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -29,7 +30,7 @@ const (
 	kubePods       = "/api/v1/namespaces/default/pods"
 	kubeSlices     = "/apis/discovery.k8s.io/v1/endpointslices"
 	kubeWebName    = "web.service.consul."
-	// kubePodsVariable passes the StatefulSet's pods to the test process that runs them.
+	// kubePodsVariable passes the chart's pods to the test process that runs them.
 	kubePodsVariable = "E2E_KUBERNETES_PODS"
 )
 
@@ -45,6 +46,7 @@ type kubeCluster struct {
 	url    string
 	pair   *certstest.Pair
 	client *http.Client
+	config string // the administrator's kubeconfig, which await sets
 
 	subnet string
 	pods   []int // the numbers of the pods of Service web, oldest first
@@ -81,11 +83,11 @@ func (k *kubeCluster) await(t *testing.T) {
 		eventually(t, etcdProgramLimit, path+" responds", func(ctx context.Context) error { return k.request(ctx, "GET", path, "", nil) })
 	}
 	exists("/readyz")
-	config := fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "current-context": "test",
+	k.config = fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "current-context": "test",
 		"clusters": [{"name": "test", "cluster": {"server": %q, "certificate-authority": %q}}],
 		"users": [{"name": "test", "user": {"token": %q}}],
 		"contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}`, k.url, k.pair.Cert, kubeAdminToken)
-	runProgram(t, findProgram(t, "kube-controller-manager"), config, "--secure-port=0", "--leader-elect=false", "--kube-api-qps=500",
+	runProgram(t, findProgram(t, "kube-controller-manager"), k.config, "--secure-port=0", "--leader-elect=false", "--kube-api-qps=500",
 		"--controllers=disruption,endpointslice,serviceaccount,serviceaccount-token,statefulset", "--root-ca-file", k.pair.Cert,
 		"--service-account-private-key-file", k.pair.Key, "--kubeconfig=")
 	exists("/api/v1/namespaces/default/serviceaccounts/default")
@@ -97,10 +99,8 @@ func (k *kubeCluster) send(ctx context.Context, token, method, path, body string
 		return nil, err
 	}
 	r.Header.Set("Authorization", "Bearer "+token)
-	if method == "PATCH" && strings.HasPrefix(body, "{") {
+	if method == "PATCH" {
 		r.Header.Set("Content-Type", "application/merge-patch+json")
-	} else if method == "PATCH" {
-		r.Header.Set("Content-Type", "application/apply-patch+yaml")
 	}
 	return k.client.Do(r)
 }
@@ -129,24 +129,44 @@ func (k *kubeCluster) must(t *testing.T, method, path, body string, result any) 
 	}
 }
 
-// apply applies a manifest in configs with strict validation.
-func (k *kubeCluster) apply(t *testing.T, file string) {
+// helm runs Helm as the administrator, and returns its output.
+func (k *kubeCluster) helm(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	header := regexp.MustCompile(`(?m)^apiVersion: (.+)\nkind: (.+)\nmetadata:\n  name: (.+)\n(?:  namespace: (.+)\n)?`)
-	for document := range strings.SplitSeq(readPage(t, filepath.Join(sourceTop, "configs", file)), "---\n") {
-		m := header.FindStringSubmatch(document)
-		if m == nil {
-			t.Fatalf("cannot find the kind and name in:\n%s", document)
-		}
-		path := "/apis/" + m[1]
-		if m[1] == "v1" {
-			path = "/api/v1"
-		}
-		if m[4] != "" {
-			path += "/namespaces/" + m[4]
-		}
-		k.must(t, "PATCH", path+"/"+strings.ToLower(m[2])+"s/"+m[3]+"?fieldManager=test&fieldValidation=Strict", document, nil)
+	home := t.TempDir()
+	config := filepath.Join(home, "kubeconfig")
+	if err := os.WriteFile(config, []byte(k.config), 0o600); err != nil {
+		t.Fatal(err)
 	}
+	command := exec.CommandContext(t.Context(), findProgram(t, "helm"), args...)
+	command.Env = []string{"HOME=" + home, "KUBECONFIG=" + config}
+	output, err := command.CombinedOutput()
+	return string(output), err
+}
+
+// tryInstall installs or upgrades a release of the chart. The values have the syntax of --set.
+func (k *kubeCluster) tryInstall(t *testing.T, namespace, release string, values ...string) (string, error) {
+	t.Helper()
+	args := []string{"upgrade", "--install", "--reset-values", "--create-namespace", "--namespace", namespace, release, chartDir}
+	for _, value := range values {
+		args = append(args, "--set", value)
+	}
+	return k.helm(t, args...)
+}
+
+// install is like tryInstall, but fails the test at an error or a warning. It returns the notes.
+func (k *kubeCluster) install(t *testing.T, namespace, release string, values ...string) string {
+	t.Helper()
+	output, err := k.tryInstall(t, namespace, release, values...)
+	if err != nil || strings.Contains(strings.ToLower(output), "warn") {
+		t.Fatalf("cannot install the chart with %q: %v\n%s", values, err, output)
+	}
+	return output
+}
+
+// installBridge installs only the service account of a bridge.
+func (k *kubeCluster) installBridge(t *testing.T) {
+	t.Helper()
+	k.install(t, "muster-bridge", "muster", "servers=0,bridge=true")
 }
 
 // credentials waits until the bridge's RBAC role is in effect, and returns the token and CA
