@@ -106,7 +106,7 @@ etcd:
 	. .ci/env && go test -C $(CONFORMANCE) -count=1 -timeout $(LIMIT_COMPAT) -parallel 4 -seed=$(ETCDSEED)
 	go test -count=1 -run '^TestEtcd' -timeout $(LIMIT_FAULTS) -v $(E2E) -etcd -etcd.rounds=$(ETCDROUNDS)
 
-## kubernetes: test the bridge and the manifests with real Kubernetes control planes; requires root; run .ci/install first
+## kubernetes: test the bridge and the Helm chart with real Kubernetes control planes; requires root; run .ci/install first
 kubernetes:
 	. .ci/env && go test -count=1 -run '^TestKubernetes' -timeout $(LIMIT_E2E) -v $(E2E) -kubernetes
 
@@ -216,7 +216,7 @@ docker:
 image:
 	$(call TIMEOUT,$(LIMIT_DOCKER)) .ci/image
 
-## guest: test the package, the image and the manifest under systemd, Docker and kubelet in QEMU; requires root
+## guest: test the package, the image and the Helm chart under systemd, Docker and kubelet in QEMU; requires root
 guest:
 	$(call TIMEOUT,$(LIMIT_GUEST)) .ci/guest/run
 
@@ -224,7 +224,7 @@ guest:
 dist:
 	$(call TIMEOUT,$(LIMIT_DIST)) packaging/dist dist
 
-## release: build archives, packages, images and checksums from a clean checkout; requires Buildah
+## release: build archives, packages, images, the Helm chart and checksums from a clean checkout; requires Buildah
 release:
 	$(call TIMEOUT,$(LIMIT_RELEASE)) packaging/release dist/release
 
