@@ -124,7 +124,8 @@ spec:
         periodSeconds: 5
         timeoutSeconds: 5
       {{- if $server }}
-      # This endpoint also responds without quorum, which a restart would not repair.
+      # This endpoint also responds without quorum, which a restart would not repair. A client
+      # agent has no such probe, because its response depends on the servers.
       livenessProbe:
         httpGet: {path: /v1/status/leader, port: http}
         timeoutSeconds: 5

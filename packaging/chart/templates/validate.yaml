@@ -24,6 +24,13 @@
 {{- /* Kubernetes would stop the surplus servers at once, and they would keep their votes. */}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "muster.name" .) }}
 {{- if lt (int $.Values.servers) (int .spec.replicas) }}
-{{- fail (printf "servers=%d would remove some of the %d servers, which can cost the quorum; keep servers=%d, or restore a snapshot into a new release" (int $.Values.servers) (int .spec.replicas) (int .spec.replicas)) }}
+{{- fail (printf "servers=%d would remove some of the %d servers, which can cost the quorum; keep servers=%d, or save a snapshot, uninstall the release, delete its volume claims, install it again, and restore the snapshot" (int $.Values.servers) (int .spec.replicas) (int .spec.replicas)) }}
+{{- end }}
+{{- end }}
+
+{{- /* Kubernetes keeps the pods' endpoints when a Service loses its selector. */}}
+{{- with lookup "v1" "Service" .Release.Namespace (print (include "muster.name" .) "-dns") }}
+{{- if and $.Values.dnsServers .spec.selector }}
+{{- fail (printf "the Service %s uses pods, and cannot switch to dnsServers; delete that Service first" .metadata.name) }}
 {{- end }}
 {{- end }}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"maps"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -75,6 +76,10 @@ func checkChartModes(t *testing.T, k *kubeCluster, namespace string) {
 	k.expectParts(t, "/apis/apps/v1/namespaces/"+namespace+"/daemonsets/clients-muster-client",
 		`"hostNetwork":true`, `"secretName":"mine"`, `"path":"/var/lib/muster-modes-clients-muster"`)
 
+	if output, err := k.tryInstall(t, namespace, "clients", "servers=0,dnsServers={192.0.2.1}"); err == nil || !strings.Contains(output, "delete that Service first") {
+		t.Errorf("a switch from client agents to dnsServers returned %v:\n%s", err, output)
+	}
+
 	// This API server has no range for IPv6 Services, so it cannot accept these objects.
 	output, err := k.helm(t, "template", "muster", chartDir, "--set", "servers=0,dnsServers={2001:db8::1}")
 	if err != nil || !strings.Contains(output, "ipFamilies: [IPv6]") || !strings.Contains(output, "addressType: IPv6") {
@@ -125,7 +130,7 @@ func checkChartSecrets(t *testing.T, k *kubeCluster, namespace string) {
 		t.Error("an uninstall and a new installation have changed the Secrets")
 	}
 
-	k.awaitStatus(t, kubeAdminToken, "/api/v1/namespaces/"+namespace+"/persistentvolumeclaims/data-muster-0", 200)
+	k.awaitStatus(t, kubeAdminToken, "/api/v1/namespaces/"+namespace+"/persistentvolumeclaims/data-muster-0", http.StatusOK)
 	uninstall()
 	k.must(t, "DELETE", "/api/v1/namespaces/"+namespace+"/secrets/muster-server", "", nil)
 	k.expectRefusal(t, namespace, values, "the Secret muster-server is missing")
