@@ -1,15 +1,16 @@
 # A Kubernetes cluster with the guest as its only node. The control plane and CoreDNS run natively beside the guest,
 # with Muster as their etcd.
 readonly kube=$work/run/kubernetes
-export KUBECONFIG=$kube/config KUBECACHEDIR=$kube/cache
+export KUBECONFIG=$kube/config KUBECACHEDIR=$kube/cache HELM_CACHE_HOME=$kube/cache
 
 write_credentials() {
 	local token=$(openssl rand -hex 16)
-	openssl req -x509 -newkey rsa:2048 -nodes -keyout "$kube/key" -out "$kube/crt" -subj /CN=kube -addext subjectAltName=IP:10.0.0.1 2>/dev/null
+	openssl req -x509 -newkey rsa:2048 -nodes -keyout "$kube/key" -out "$kube/crt" -subj /CN=kube -addext subjectAltName=IP:10.0.0.1,DNS:kubernetes.default.svc 2>/dev/null
 	echo "$token,admin,1,system:masters" >"$kube/tokens"
 	jq -n --arg token "$token" --rawfile ca "$kube/crt" '{apiVersion: "v1", kind: "Config", "current-context": "guest",
 		contexts: [{name: "guest", context: {cluster: "guest", user: "admin", namespace: "muster"}}], users: [{name: "admin", user: {$token}}],
 		clusters: [{name: "guest", cluster: {server: "https://10.0.0.1:6443", "certificate-authority-data": ($ca | @base64)}}]}' >"$KUBECONFIG"
+	chmod 600 "$KUBECONFIG"
 }
 
 # prepare_node and start_node run in the guest.
@@ -24,7 +25,7 @@ prepare_node() {
 	echo '{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "cni0", "isDefaultGateway": true,
 		"hairpinMode": true, "ipam": {"type": "host-local", "subnet": "10.244.0.0/24"}}]}' >/etc/cni/net.d/pods.conflist
 	systemctl start containerd
-	for image in busybox old new; do fetch $image.tar | ctr -n k8s.io images import - >/dev/null; done
+	for image in busybox new; do fetch $image.tar | ctr -n k8s.io images import - >/dev/null; done
 }
 
 start_node() {
@@ -38,7 +39,8 @@ start_kubernetes() {
 	write_credentials
 	ip address replace 10.0.0.3/24 dev tap0
 	for network in 10.96.0.0/16 10.244.0.0/16; do ip route replace $network via 10.0.0.2; done
-	background "$work/artifacts/muster" agent -dev -log-level=warn -hcl='ports { etcd = 2379 }'
+	# Port 8500 stays free for "kubectl port-forward".
+	background "$work/artifacts/muster" agent -dev -log-level=warn -etcd-port=2379 -http-port=8400
 	background kube-apiserver --etcd-servers=http://127.0.0.1:2379 --bind-address=10.0.0.1 --advertise-address=10.0.0.1 \
 		--tls-cert-file="$kube/crt" --tls-private-key-file="$kube/key" --token-auth-file="$kube/tokens" --authorization-mode=RBAC \
 		--service-account-key-file="$kube/crt" --service-account-signing-key-file="$kube/key" --service-account-issuer=https://10.0.0.1:6443 \
