@@ -151,14 +151,16 @@ func (f File) split() (lists, others File) {
 }
 
 // CheckFragment returns an error if an agent would reject the settings in text, which is HCL or JSON.
-// The settings need not be complete. name describes their source in the error.
-func CheckFragment(name, text string) error {
+// The settings need not be complete. The error describes the first problem, without its position.
+func CheckFragment(text string) error {
 	errs, h := &problems{}, thisHost()
 	h.starts = false
-	all := merge(merge(fragment(builtIn, defaults, errs), fragment(builtIn, devDefaults, errs)), fragment(name, text, errs))
-	if err := errs.err(); err != nil {
-		return err
+	all := merge(merge(fragment(builtIn, defaults, errs), fragment(builtIn, devDefaults, errs)), fragment(builtIn, text, errs))
+	if errs.err() == nil {
+		(&resolver{in: all, host: h, errs: errs, partial: true, out: &Config{Dev: true}}).resolve()
 	}
-	(&resolver{in: all, host: h, errs: errs, partial: true, out: &Config{Dev: true}}).resolve()
+	if first, ok := errors.AsType[positionError](errs.err()); ok {
+		return errors.New(first.text)
+	}
 	return errs.err()
 }

@@ -178,6 +178,8 @@ func (f *findings) checkFaults(r Report) {
 		switch {
 		case k == kindAgentTokenDenied && r.Tokens.AgentJoined, k == kindDNSTokenDenied && r.Tokens.DNSJoined:
 			fix, command = access.WeakNodeTokenFix, joinTokensCommand
+		case k == kindServiceToken && r.Tokens.AgentJoined && r.Tokens.AgentInvalid: // services without a token use the node token
+			fix, command = access.InvalidNodeTokenFix, joinTokensCommand
 		case k == kindBackupToken && r.Tokens.AgentJoined:
 			fix, command = `Put a management token into the field "management" of the servers' secret, and repeat the setup of that host.`, "sudo muster setup join < server.secret"
 		}

@@ -26,6 +26,7 @@ func riskySettings(c *config.Config) (faults []Fault) {
 	add(c.Server && c.RaftSnapshotThreshold >= manyLogEntries, "raft_snapshot_threshold = %d lets the Raft log grow", c.RaftSnapshotThreshold)
 	add(c.EnableScriptChecks, "enable_script_checks lets API clients run commands; before you replace it with enable_local_script_checks, "+
 		"move the script checks that were registered over HTTP into files, because they would stay critical")
+	add(c.NeedsServerCredential() && c.TLS.Internal.ServerName == "", "ACLs deny by default, but without verify_server_hostname any client agent's host can join as a server and get all tokens")
 	add(c.LogLevel <= slog.LevelDebug, "log_level is debug or trace, which logs every request and can fill the disk")
 	add(!c.Server && len(c.RetryJoin) == 0 && !c.AdvertiseAddr.IsLoopback(), "retry_join is empty, so the agent may not rejoin after a restart")
 	for _, text := range c.Etcd.ClientURLs {

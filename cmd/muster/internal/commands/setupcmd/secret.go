@@ -117,7 +117,7 @@ func (s *joinSecret) checkSettings() error {
 	if err != nil {
 		return err
 	}
-	return config.CheckFragment("the settings from the secret", string(text))
+	return config.CheckFragment(string(text))
 }
 
 func (s *joinSecret) checkCertificates() error {
