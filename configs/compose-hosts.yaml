@@ -1,5 +1,5 @@
 # For each host of a cluster: an agent on the host's network, and applications with published ports.
-# See docs/integrations/containers.md#several-hosts for the commands. It has no ACLs or encryption, so use a private network.
+# See docs/integrations/containers.md#several-hosts for the commands. Each host joins with a secret of "muster setup init".
 
 name: hosts
 
@@ -27,23 +27,39 @@ services:
     labels: {muster.service: api}
     ports: ["8082:8080"]
 
-  muster:
+  # Turns the secret into the agent's configuration, and exits. The agent itself cannot read the secret.
+  join:
     image: muster
     build: ..
+    # The node gets the host's name.
     network_mode: host
-    # The HTTP API listens only on 127.0.0.1. For three servers, give each of them
-    # the role "-server -bootstrap-expect=3", and every agent a -retry-join for each server.
+    command: setup join -bind=${HOST_IP} -expect=${SERVERS:-3} -config-dir=/config /run/secrets/join
+    user: "0"
+    secrets: [join]
+    volumes: ["config:/config"]
+    healthcheck: {disable: true}
+
+  muster:
+    image: muster
+    depends_on:
+      join: {condition: service_completed_successfully}
+    network_mode: host
+    # Plain HTTP listens only on 127.0.0.1. A server also serves HTTPS on port 8501.
     command: >-
-      agent -docker-services -bind=${HOST_IP} -dns-port=53 -hcl='addresses { dns = "${HOST_IP}" }'
+      agent -config-dir=/config -docker-services -dns-port=53 -hcl='addresses { dns = "${HOST_IP}" https = "${HOST_IP}" }'
       -recursor=${NAME_SERVER:?set it to the address of a name server for external names}
-      ${ROLE:?set it to -server -bootstrap-expect=1 or to -retry-join=SERVER}
     # Port 53 on the host's network requires root. Docker's socket is root access to the host in any case.
     user: "0"
-    volumes: ["muster:/data", "/var/run/docker.sock:/var/run/docker.sock"]
+    volumes: ["muster:/data", "config:/config:ro", "/var/run/docker.sock:/var/run/docker.sock"]
     healthcheck:
       test: [CMD, muster, health, -leader]
       start_period: 1m
     restart: unless-stopped
 
+secrets:
+  join:
+    file: ${SECRET:?set it to the absolute path of server.secret or client.secret}
+
 volumes:
   muster:
+  config:

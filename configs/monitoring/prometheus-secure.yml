@@ -1,5 +1,5 @@
-# A Prometheus configuration that scrapes agents with ACLs and mutual TLS.
-# docs/operations/monitoring.md shows how to create the credentials and open the port of client agents.
+# A Prometheus configuration that scrapes the servers of a secure cluster.
+# docs/operations/monitoring.md shows how to create the credentials.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -13,12 +13,13 @@ scrape_configs:
     params:
       format: [prometheus]
     static_configs:
-      - targets: ["10.0.0.11:8501", "10.0.0.12:8501", "10.0.0.13:8501", "10.0.0.21:8501"]
+      - targets: ["10.0.0.11:8501", "10.0.0.12:8501", "10.0.0.13:8501"]
     scheme: https
     authorization:
       credentials_file: /etc/prometheus/muster-metrics/token
     tls_config:
-      ca_file: /etc/prometheus/muster-metrics/consul-agent-ca.pem
-      cert_file: /etc/prometheus/muster-metrics/dc1-cli-consul-0.pem
-      key_file: /etc/prometheus/muster-metrics/dc1-cli-consul-0-key.pem
-      server_name: localhost # every agent's certificate has this name
+      ca_file: /etc/prometheus/muster-metrics/ca.pem
+      server_name: localhost # every generated certificate has this name
+      # If each host has its own certificate, Prometheus needs one too:
+      # cert_file: /etc/prometheus/muster-metrics/dc1-cli-consul-1.pem
+      # key_file: /etc/prometheus/muster-metrics/dc1-cli-consul-1-key.pem

@@ -5,9 +5,11 @@ manual() { manual_command 'Services from labels' "$1"; }
 enter() {
 	cd /srv/hosts
 	manual compose-hosts.yaml
-	manual bootstrap-expect
 	COMPOSE_FILE+=:more.yaml
 }
+muster() { /srv/hosts/muster "$@"; }
+# api is the function of lib.sh, with the management token.
+api() { curl -fsS --max-time 30 -H "X-Consul-Token: $(</srv/hosts/root.token)" "${@:3}" "http://$1:8500/v1/$2"; }
 gauge() { has $'\n'"muster_$1 $2" api localhost 'agent/metrics?format=prometheus'; }
 state_index() { field localhost health/checks/web '.[] | select(.Type == "container" and .Status == "passing").ModifyIndex'; }
 
@@ -21,7 +23,7 @@ call() {
 }
 from_first() { call "$1" @10.0.0.2; }
 from_second() { call "$1" @127.0.0.1 -p 8600; }
-second() { "$work/artifacts/muster" "$@" 2>&1 || true; } # the exit code only reflects the findings
+second() { MUSTER_HTTP_TOKEN_FILE=$work/run/root.token "$work/artifacts/muster" "$@" 2>&1 || true; } # the exit code only reflects the findings
 
 sample_starts() {
 	mkdir -p /etc/docker /srv/hosts/configs
@@ -30,7 +32,10 @@ sample_starts() {
 	systemctl reload docker
 	systemctl enable --quiet docker
 	fetch containers.md -o /srv/hosts/containers.md
+	fetch muster -o /srv/hosts/muster
+	chmod +x /srv/hosts/muster
 	enter
+	manual 'setup init'
 	fetch compose-hosts.yaml -o configs/compose-hosts.yaml
 	cat >more.yaml <<END
 services:
@@ -45,6 +50,10 @@ services:
     ports: !reset []
 END
 	manual ' up '
+	manual 'token read'
+	manual 'token update'
+	muster acl token update -accessor-id="$id" -append-service-identity=db >/dev/null
+	is '{}' curl -fsS localhost:8500/v1/catalog/services
 	await is api docker compose exec web wget -qO- http://api.service.consul:8082/
 	has 10.0.0.1 docker compose exec web nslookup -type=a intranet.test
 }
@@ -93,13 +102,15 @@ port_is_freed() {
 
 sample_ends() {
 	enter
-	manual down
+	docker compose down --volumes
 	rm /etc/docker/daemon.json /etc/systemd/system/squatter.service
 	stop_docker
 }
 
 inside sample_starts
-background "$work/artifacts/muster" agent -node=second -bind=10.0.0.1 -retry-join=10.0.0.2 -data-dir="$work/run/hosts" -hcl="$(slow_timers)"
+guest cat /srv/hosts/root.token >"$work/run/root.token"
+guest cat /srv/hosts/client.secret | "$work/artifacts/muster" setup join -node=second -bind=10.0.0.1 -config-dir="$work/run/second"
+background "$work/artifacts/muster" agent -config-dir="$work/run/second" -data-dir="$work/run/hosts" -hcl="$(slow_timers)"
 await is web from_second web
 await is api from_second api
 await has 'other hosts cannot reach: docker-hosts-db-1' second doctor

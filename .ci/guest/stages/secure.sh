@@ -44,6 +44,10 @@ inside start_hosts
 for host in "${!address[@]}"; do await at "$host" true; done
 for block in "$blocks"/*.sh; do follow "$block"; done
 
+step "root needs no token on a joined host"
+await has 'ssh' at app-1 'sudo muster why ssh'
+has 'had no ACL token' at app-1 'setpriv --reuid=nobody muster why ssh || true'
+
 step "a host that shuts down leaves the cluster while it has a network"
 at workstation 'systemctl stop systemd-nspawn@app-1; . cluster/cli.env; muster kv put greeting hello'
 (await has app-1 at workstation '. cluster/cli.env; muster members -status=left') ||
@@ -54,7 +58,7 @@ for output in "$blocks"/*.text; do follow "${output%.text}"; done
 await is hello at workstation '. cluster/cli.env; muster kv get greeting'
 
 step "the backup timer fires"
-at server-1 'systemctl is-active muster-backup.timer; rm /var/lib/muster-backup/*.snap
+at server-1 'systemctl is-active muster-backup.timer; rm -f /var/lib/muster-backup/*.snap
 	mkdir /run/systemd/system/muster-backup.timer.d
 	printf "[Timer]\nOnCalendar=*:*:0/20\nRandomizedDelaySec=0\nAccuracySec=1s\n" >/run/systemd/system/muster-backup.timer.d/soon.conf
 	systemctl daemon-reload'

@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/integration"
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 // usePageWithTokens exercises the views under default-deny ACLs: anonymously, with a restricted
@@ -64,6 +65,24 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		b.open("#/access")
 		b.click("button", "Log out")
 		b.until(`one('h1', 'You are not logged in')`)
+	})
+	b.run(t, "a node token logs in, and has a page", func(t *testing.T) {
+		join := integration.UUID(9)
+		a.Put(t, "/v1/acl/policy", `{"Name": "join", "Rules": "node_prefix \"\" { policy = \"write\" } service_prefix \"\" { policy = \"read\" }"}`)
+		a.Put(t, "/v1/acl/token", fmt.Sprintf(`{"AccessorID": %q, "SecretID": %[1]q, "Policies": [{"Name": "join"}]}`, join))
+		logOut := func() {
+			b.open("#/access")
+			b.click("button", "Log out")
+			b.until(`one('h1', 'You are not logged in')`)
+		}
+		logIn(string(acl.NodeToken(acl.Secret(join), "web-1")))
+		visit(map[string]string{"access": "Node token of web-1", "services": "db"})
+		logOut()
+		logIn(integration.ManagementToken)
+		b.open("#/access/tokens/" + join + "/web-1")
+		b.until(`one('h1', 'Node token of web-1') && one('.head a', 'join token') && !one('.head button', 'Delete')`)
+		logOut()
+		integration.AwaitResponse(t, a, "DELETE /v1/acl/token/"+join, 200, "true")
 	})
 	b.run(t, "an invalid token is rejected", func(*testing.T) {
 		b.open("#/access")

@@ -55,15 +55,21 @@ type packageHost struct {
 	pid  int // of systemd, in the test's PID namespace
 }
 
-// startPackageCluster follows the numbered steps of the secure cluster guide. It returns once the
+// startPackageCluster sets up a cluster with a certificate for each host. It returns once the
 // service ssh resolves on app-1, and the servers have saved a snapshot.
 func startPackageCluster(t *testing.T) *packageCluster {
+	t.Helper()
+	return followGuide(t, perHostPage)
+}
+
+// followGuide follows the numbered steps of a page on new hosts.
+func followGuide(t *testing.T, page string) *packageCluster {
 	t.Helper()
 	c := bootPackageHosts(t, "workstation", "server-1", "server-2", "server-3", "app-1")
 	if out, err := exec.Command("install", "-m644", *debianPackage, filepath.Join(c.homes, "workstation")).CombinedOutput(); err != nil {
 		t.Fatalf("cannot copy the package: %v: %s", err, out)
 	}
-	setup, _ := guideSteps(t)
+	setup, _ := guideSteps(t, page)
 	c.follow(t, setup)
 	return c
 }
@@ -122,11 +128,10 @@ type guideStep struct {
 }
 
 // guideSteps returns the blocks of the guide's numbered steps, and those after them.
-func guideSteps(t *testing.T) (setup, later []guideStep) {
+func guideSteps(t *testing.T, page string) (setup, later []guideStep) {
 	t.Helper()
-	page := pagePath(t, securePage)
-	numbered, _, _ := strings.Cut(readPage(t, page), "\n## Managing the cluster\n")
-	for _, step := range pageSteps(t, securePage) {
+	numbered, _, _ := strings.Cut(readPage(t, pagePath(t, page)), "\n## Managing the cluster\n")
+	for _, step := range pageSteps(t, page) {
 		if step.line <= strings.Count(numbered, "\n") {
 			setup = append(setup, step)
 		} else {

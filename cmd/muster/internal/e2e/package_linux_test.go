@@ -8,22 +8,19 @@ import (
 	"testing"
 )
 
-// The guide needs at most five commands on each host, before it ends with "muster status".
+// The guide needs at most five commands on each host that runs an agent.
 func TestSecureGuideIsShort(t *testing.T) {
 	notCommands := regexp.MustCompile(`(?s)\\\n|<<END\n.*?\nEND|^# [^\n]*\n`)
-	setup, _ := guideSteps(t)
+	setup, _ := guideSteps(t, securePage)
 	counts := map[string]int{}
 	for _, step := range setup {
-		if strings.HasSuffix(step.commands, "\nmuster status\n") {
-			continue
-		}
 		for _, name := range step.hosts {
 			counts[name] += strings.Count(notCommands.ReplaceAllString(step.commands, ""), "\n")
 		}
 	}
-	for name, count := range counts {
-		if count > 5 {
-			t.Errorf("%s needs %d commands", name, count)
+	for _, name := range []string{"server-1", "app-1"} {
+		if counts[name] == 0 || counts[name] > 5 {
+			t.Errorf("%s needs %d commands", name, counts[name])
 		}
 	}
 }
@@ -44,8 +41,40 @@ func TestPackageLinks(t *testing.T) {
 	}
 }
 
-// Following the secure cluster guide with the Debian package produces a secure cluster, which
-// survives routine maintenance.
+// Following the secure cluster guide with the Debian package produces a secure cluster, with no
+// step after the start.
+func TestPackageJoin(t *testing.T) {
+	c := followGuide(t, securePage)
+	workstation, server, app := c.hosts["workstation"], c.hosts["server-1"], c.hosts["app-1"]
+	for _, name := range []string{"server-1", "server-2", "server-3", "app-1"} {
+		h := c.hosts[name]
+		h.await(t, "sudo find /etc/muster.d -printf '%y %m %u:%g\n' | sort -u", "d 750 root:muster\nf 640 root:muster\n")
+		h.await(t, "sudo muster validate -strict /etc/muster.d 2>&1", "Configuration is valid!\n")
+		h.await(t, "curl -s localhost:8500/v1/catalog/services", "{}")
+		h.must(t, "sudo systemctl reload muster")
+	}
+	app.await(t, `ss -Hltn | awk '$4 !~ /^127\.|:22$/ {sub(/.*:/, "", $4); print $4}'`, "8301\n")
+	server.must(t, "curl -fsS localhost:8500/ui/; sudo systemctl is-active muster-backup.timer; sudo systemctl start muster-backup")
+	server.must(t, "sudo muster snapshot inspect $(sudo find /var/lib/muster-backup -name '*.snap' -print -quit)")
+	app.run("muster kv put denied value")
+	app.await(t, "sudo grep -c /v1/kv/denied /var/log/muster/audit.log", "1\n")
+	_, later := guideSteps(t, securePage)
+	c.follow(t, later)
+	workstation.awaitNoFindings(t)
+
+	// Root needs no token for a diagnosis, and other users learn first that they lack one.
+	for _, command := range []string{"status", "why ssh", "dns ssh.service.consul"} {
+		app.must(t, "sudo muster "+command)
+		if got := app.run("muster " + command + " 2>&1"); !strings.HasPrefix(got.Out, "This request had no ACL token") || !strings.Contains(got.Out, "sudo") {
+			t.Errorf("muster %s without sudo: %+v", command, got)
+		}
+	}
+	app.refuses(t, "sudo muster reload", "systemctl reload muster")
+	workstation.must(t, "scp cluster/client.secret app-1:")
+	app.refuses(t, "sudo muster setup join -node=clone client.secret", `belongs to the node "app-1"`)
+}
+
+// A cluster with a certificate for each host is secure, and survives routine maintenance.
 func TestPackageCluster(t *testing.T) {
 	c := startPackageCluster(t)
 	if *holdScript != "" {
@@ -99,8 +128,6 @@ func TestPackageCluster(t *testing.T) {
 	app.await(t, resolve, resolved)
 
 	// DNS follows the check.
-	_, later := guideSteps(t)
-	c.follow(t, later)
 	app.must(t, "sudo systemctl stop ssh.socket")
 	app.await(t, resolve, "")
 	app.must(t, "sudo systemctl start ssh.socket")

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The commands in docs/operations/maintenance.md have their documented effects, and no DNS lookup fails while
-// they run.
+// The commands that maintain a cluster with a certificate for each host have their documented
+// effects, and no DNS lookup fails while they run.
 func TestPackageOperations(t *testing.T) {
 	c := startPackageCluster(t)
 	c.boot(t, "app-2", "server-4")
@@ -24,7 +24,8 @@ func TestPackageOperations(t *testing.T) {
 	stopLookups := app.resolveContinuously(t)
 	defer stopLookups()
 
-	steps := pageSteps(t, "maintenance.md")
+	_, steps := guideSteps(t, perHostPage)
+	steps = append(pageSteps(t, "maintenance.md"), steps...)
 	next := func() { t.Helper(); c.follow(t, steps[:1]); steps = steps[1:] }
 	run := func(script string) string { t.Helper(); return workstation.must(t, ". cluster/cli.env\n"+script) }
 	expect := func(script, want string) {

@@ -46,7 +46,7 @@ scp cluster/service.tokens/ssh.token app-1:`)
 
 	// The first attempt fails at the last server, after it has repaired the tokens.
 	c.hosts["server-3"].must(t, "sudo systemctl mask --runtime muster")
-	workstation.refuses(t, manualSample(t, recoveryPage, "Recovering a secure cluster"), "cannot start server-3")
+	workstation.refuses(t, manualSample(t, recoveryPage, "With a certificate for each host"), "cannot start server-3")
 	discovers(both)
 	c.hosts["server-3"].must(t, "sudo systemctl unmask --runtime muster")
 	if got := run(recovery); !strings.Contains(got, "All tokens exist.") {
@@ -70,7 +70,7 @@ scp cluster/service.tokens/ssh.token app-1:`)
 
 	// Replace all tokens, and then revive the old tokens with the restore of a snapshot. After a
 	// reset of the ACL bootstrap, "setup acl" must delete them again.
-	run("cp -r cluster replaced\n" + manualSample(t, "maintenance.md", "Replacing all tokens"))
+	run("cp -r cluster replaced\n" + manualSample(t, perHostPage, "Replacing all tokens"))
 	run("for file in $(cd replaced; find . -name '*.token'); do if " + read + "replaced/$file; then exit 1; fi; done")
 	run("muster snapshot restore -revive-tokens backup.snap")
 	workstation.refuses(t, "muster setup acl cluster", "docs/operations/recovery.md#the-management-token")

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -70,19 +71,21 @@ func testPrometheusDiscovery(t *testing.T, s *proctest.Config) {
 	has("a service that is gone is scraped no longer", "")
 }
 
-// Prometheus scrapes an agent that requires a client certificate and a token, with the manual's credentials.
+// Prometheus scrapes a server of a secure cluster over HTTPS, with the manual's credentials.
 func testPrometheusScrapesSecureAgent(t *testing.T) {
 	t.Parallel()
-	program, c, ports := findProgram(t, "prometheus"), defaultDenyConfig(t), proctest.FreePorts(t)
-	cluster, https := filepath.Join(c.Dir, "cluster"), ports.Server
-	if result := runMuster(t, "tls", "bootstrap", "-servers="+c.Name, cluster); result.Code != 0 {
+	program, c, ports := findProgram(t, "prometheus"), proctest.NewConfig(t, ""), proctest.FreePorts(t)
+	https, setup := ports.Server, exec.Command("sh", "-ec", `mkdir cluster; cd cluster; "$0" setup init "$1"; "$0" setup join -node=n1 -expect=1 -config-dir=../config server.secret`, binary(t), c.GossipAddress())
+	setup.Dir = c.Dir
+	if result := resultOf(t, setup); result.Code != 0 {
 		t.Fatalf("%+v", result)
 	}
-	agent := startRecipeServer(t, c, "-config-file="+filepath.Join(cluster, c.Name, "tls.hcl"), fmt.Sprintf("-hcl=ports { https = %d }", https))
+	c.Token = strings.TrimSpace(readPage(t, filepath.Join(c.Dir, "cluster/root.token")))
+	agent := startRecipeServer(t, c, "-config-dir="+filepath.Join(c.Dir, "config"), fmt.Sprintf("-hcl=ports { https = %d }", https))
 	runOnWorkstation(t, agent, "monitoring.md", "Scraping a secure cluster")
 
 	sample := readPage(t, sourceTop+"/configs/monitoring/prometheus-secure.yml")
-	sample = replaceOnce(t, sample, `"10.0.0.11:8501", "10.0.0.12:8501", "10.0.0.13:8501", "10.0.0.21:8501"`, fmt.Sprintf(`"127.0.0.1:%d"`, https))
+	sample = replaceOnce(t, sample, `"10.0.0.11:8501", "10.0.0.12:8501", "10.0.0.13:8501"`, fmt.Sprintf(`"127.0.0.1:%d"`, https))
 	sample = replaceOnce(t, sample, "scrape_interval: 15s", "scrape_interval: 1s")
 	sample = strings.ReplaceAll(sample, "/etc/prometheus/", c.Dir+"/")
 	address := fmt.Sprintf("127.0.0.1:%d", ports.HTTP)

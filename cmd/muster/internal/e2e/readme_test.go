@@ -84,7 +84,7 @@ func TestREADME(t *testing.T) {
 	backup, recovery := splitBlocks(t, pagePath(t, recoveryPage), recoveryHeading)
 	for _, page := range manual(t) {
 		blocks := readBlocks(t, page)
-		if len(blocks) == 0 || slices.Contains([]string{securePage, "maintenance.md", encryptionPage}, filepath.Base(page)) {
+		if len(blocks) == 0 || slices.Contains([]string{securePage, perHostPage, "maintenance.md", encryptionPage}, filepath.Base(page)) {
 			continue // these run with another page, or have tests of their own
 		}
 		switch filepath.Base(page) {

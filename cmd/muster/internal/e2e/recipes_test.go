@@ -59,7 +59,7 @@ func startRecipeServer(t *testing.T, c *proctest.Config, flags ...string) *proct
 func runOnWorkstation(t *testing.T, agent *proctest.Agent, page, section string) {
 	t.Helper()
 	command := exec.Command("sh", "-ec", `mkdir -p cluster
-echo "export MUSTER_HTTP_ADDR=$1 MUSTER_HTTP_TOKEN=$2" >cluster/cli.env
+echo "export MUSTER_HTTP_ADDR=$1 MUSTER_HTTP_TOKEN=$2" >>cluster/cli.env
 muster() { "$0" "$@"; }
 `+manualSample(t, page, section), binary(t), agent.Address(), agent.Token)
 	command.Dir = agent.Dir

@@ -24,10 +24,11 @@ import (
 )
 
 const (
-	securePage     = "secure-cluster.md" // installs the package on several hosts
-	trialPage      = "cluster.md"        // starts the trial cluster in its first block, and removes it in its last
-	recoveryPage   = "recovery.md"       // continues before that last block, from recoveryHeading on
-	encryptionPage = "encryption.md"     // uses the trial cluster
+	securePage     = "secure-cluster.md"        // installs the package on several hosts
+	perHostPage    = "per-host-certificates.md" // does the same, and then maintains those hosts
+	trialPage      = "cluster.md"               // starts the trial cluster in its first block, and removes it in its last
+	recoveryPage   = "recovery.md"              // continues before that last block, from recoveryHeading on
+	encryptionPage = "encryption.md"            // uses the trial cluster
 
 	recoveryHeading = "Recovering from quorum loss"
 )

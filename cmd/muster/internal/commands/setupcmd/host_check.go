@@ -15,7 +15,7 @@ import (
 const exitRefused cli.ExitStatus = 3
 
 const currentCopyAdvice = `Use the current copy of this cluster's directory. If it is lost, see "The cluster directory"
-in docs/operations/maintenance.md.
+in docs/operations/per-host-certificates.md.
 `
 
 // provenance identifies the agent, cluster and revision of a configuration directory.
