@@ -65,10 +65,10 @@ load_images() {
 	systemctl start docker
 	for name; do fetch "$name.tar" | docker load --quiet; done
 }
-# manual_command SECTION WORDS runs the command of containers.md that contains these words. The images are already built.
+# manual_command SECTION WORDS runs the first command of containers.md that contains these words. The images are already built.
 manual_command() {
 	local command
-	command=$(sed -n "/^## $1/,/^## /s/^\\$ //p" containers.md | grep -F "$2") || fail "the manual has no command with \"$2\""
+	command=$(sed -n "/^## $1/,/^## /s/^\\$ //p" containers.md | grep -F -m 1 "$2") || fail "the manual has no command with \"$2\""
 	eval "${command/ --build/}"
 }
 stop_docker() {

@@ -1,7 +1,7 @@
 # The manual describes the chart in docs/integrations/containers.md#kubernetes.
 
 # The number of servers: 1, 3, 5 or 7, or 0 if the servers run elsewhere. An upgrade can raise the
-# number, but cannot lower it.
+# number, but cannot lower it. Never roll back across a raise, which would cost the quorum.
 servers: 3
 # Runs a client agent on each Kubernetes node.
 clients: false

@@ -9,7 +9,7 @@ enter() {
 }
 muster() { /srv/hosts/muster "$@"; }
 # api is the function of lib.sh, with the management token.
-api() { curl -fsS --max-time 30 -H "X-Consul-Token: $(</srv/hosts/root.token)" "${@:3}" "http://$1:8500/v1/$2"; }
+api() { curl -fsS --max-time 30 -H "X-Consul-Token: $(</root/cluster/root.token)" "${@:3}" "http://$1:8500/v1/$2"; }
 gauge() { has $'\n'"muster_$1 $2" api localhost 'agent/metrics?format=prometheus'; }
 state_index() { field localhost health/checks/web '.[] | select(.Type == "container" and .Status == "passing").ModifyIndex'; }
 
@@ -103,13 +103,13 @@ port_is_freed() {
 sample_ends() {
 	enter
 	docker compose down --volumes
-	rm /etc/docker/daemon.json /etc/systemd/system/squatter.service
+	rm -r /root/cluster /etc/docker/daemon.json /etc/systemd/system/squatter.service
 	stop_docker
 }
 
 inside sample_starts
-guest cat /srv/hosts/root.token >"$work/run/root.token"
-guest cat /srv/hosts/client.secret | "$work/artifacts/muster" setup join -node=second -bind=10.0.0.1 -config-dir="$work/run/second"
+guest cat /root/cluster/root.token >"$work/run/root.token"
+guest cat /root/cluster/client.secret | "$work/artifacts/muster" setup join -node=second -bind=10.0.0.1 -config-dir="$work/run/second"
 background "$work/artifacts/muster" agent -config-dir="$work/run/second" -data-dir="$work/run/hosts" -hcl="$(slow_timers)"
 await is web from_second web
 await is api from_second api

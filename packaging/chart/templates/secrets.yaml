@@ -15,7 +15,7 @@
     {{- fail (printf "the volume claim data-%s-0 belongs to an earlier cluster, but the Secret %s-server is missing; set serverSecret to that cluster's Secret, or install into another namespace" $name $name) }}
   {{- end }}
   {{- $serverName := printf "server.%s.%s" .Values.datacenter .Values.domain }}
-  {{- $pair := genSelfSignedCertWithKey $serverName nil (list $serverName (printf "%s-http.%s.svc" $name $namespace)) 36500 (genPrivateKey "ecdsa") }}
+  {{- $pair := genSelfSignedCertWithKey $serverName (list "127.0.0.1") (list $serverName "localhost" (printf "%s-http.%s.svc" $name $namespace)) 36500 (genPrivateKey "ecdsa") }}
   {{- $secret = dict "datacenter" .Values.datacenter "domain" .Values.domain "servers" (list (printf "%s.%s.svc" $name $namespace))
     "gossip_key" (randBytes 32) "certificate" $pair.Cert "token" uuidv4 "key" $pair.Key "management" uuidv4 }}
 {{- end }}
@@ -36,6 +36,9 @@ data:
 apiVersion: v1
 kind: Secret
 {{ include "muster.metadata" (list . "client" "-client") }}
+  annotations:
+    # Otherwise an upgrade that names this Secret in clientSecret would delete it.
+    helm.sh/resource-policy: keep
 immutable: true
 data:
   secret: {{ omit $secret "key" "management" | toJson | b64enc }}

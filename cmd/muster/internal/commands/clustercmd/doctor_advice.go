@@ -30,7 +30,8 @@ MUSTER_HTTP_ADDR. If they are right, another program holds the port: "sudo ss -t
 `
 	doctorTokenAdvice = `The agent is running, but an examination needs a token with operator:read. Pass one with
 -token-file (sudo drops MUSTER_* variables), or run ". DIR/cli.env; muster doctor" on the
-host with the output of "muster tls bootstrap". Other datacenters require a global token.
+host with the output of "muster setup init" or "muster tls bootstrap". Other datacenters
+require a global token.
 `
 )
 

@@ -97,7 +97,7 @@ func (c *cluster) joinSetting() string {
 // settings returns the mainConfig of an agent. A client agent's address may be the zero value.
 func (c *cluster) settings(server bool, address netip.Addr) string {
 	h := hostSettings{header: generatedMark + ` "muster setup host"`, server: server, join: c.joinSetting() + "\n", bind: address, audit: c.Audit,
-		ui: c.UI, minQuorum: c.BootstrapExpect, https: slices.Compact([]string{address.String(), "127.0.0.1"})}
+		ui: c.UI, minQuorum: c.BootstrapExpect, https: slices.Compact([]string{address.String(), "127.0.0.1"}), httpsCondition: " with a client certificate"}
 	if c.DiscoveryFallback {
 		h.discovery = fallbackSettings
 	} else if c.StaleDiscovery {

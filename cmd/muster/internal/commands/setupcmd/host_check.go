@@ -75,6 +75,9 @@ func (r *setupHostRunner) refusal(installed, next provenance) error {
 	sharesCA := slices.ContainsFunc(installed.cas, next.cas.has)
 	var reason string
 	switch {
+	case exists(filepath.Join(r.root, configDir, joinConfig)) && exists(filepath.Join(r.root, configDir, cli.NodeTokenFile)):
+		return r.withAdvice(errors.New(`this host was set up with "muster setup join", whose tokens would override these files`),
+			fmt.Sprintf("To give the host its own certificate, first remove %s and %s from %s.\n", joinConfig, secretsDir, configDir))
 	case server && installed.cas == nil && !related && !r.keepData:
 		// The host has Raft state, but no generated configuration. Typically, its server has
 		// already run with the OS package's default configuration. With that state, it would never

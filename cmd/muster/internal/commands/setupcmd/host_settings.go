@@ -41,6 +41,7 @@ type hostSettings struct {
 	ui                bool
 	expect, minQuorum int
 	https             []string
+	httpsCondition    string // completes the comment on the HTTPS addresses
 }
 
 func (h hostSettings) text() string {
@@ -72,11 +73,11 @@ autopilot {
   min_quorum = %d
 }
 
-# Other hosts can use HTTPS. HTTP and DNS listen only on 127.0.0.1.
+# Other hosts can use HTTPS%s. HTTP and DNS listen only on 127.0.0.1.
 addresses {
   https = %q
 }
-`, h.minQuorum, strings.Join(h.https, " "))
+`, h.minQuorum, h.httpsCondition, strings.Join(h.https, " "))
 }
 
 // backupTokenFile returns the file that gives muster-backup.service its token.

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/agent/certs/issue"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/autojoin"
 )
 
 // joinSecret is all that a host needs to join a cluster. "setup init" writes it, and so do other
@@ -47,7 +48,7 @@ func parseSecret(text []byte) (*joinSecret, error) {
 
 func describeJSONError(err error) error {
 	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
-		return fmt.Errorf("it is not valid JSON at byte %d: %w", syntax.ByteOffset, syntax.Err)
+		return fmt.Errorf("it is not valid JSON at byte %d", syntax.ByteOffset) // syntax.Err can quote the text
 	}
 	semantic, ok := errors.AsType[*json.SemanticError](err)
 	switch {
@@ -113,6 +114,16 @@ func (s *joinSecret) check() error {
 
 // checkSettings validates the fields that become settings, by the agent's own rules.
 func (s *joinSecret) checkSettings() error {
+	// The agent only skips such entries, or warns of them.
+	for _, entry := range s.Servers {
+		if autojoin.IsEntry(entry) {
+			if err := autojoin.Check(entry); err != nil {
+				return fmt.Errorf("servers must be addresses, DNS names or cloud auto-join entries, but one has a \"=\" and is no valid entry: %w", err)
+			}
+		} else if len(strings.Fields(entry)) != 1 && !strings.Contains(entry, "{{") {
+			return fmt.Errorf("each entry of servers must be one address, but one is %.64q", entry)
+		}
+	}
 	text, err := json.Marshal(map[string]any{"datacenter": s.Datacenter, "domain": s.domain(), "retry_join": s.Servers})
 	if err != nil {
 		return err

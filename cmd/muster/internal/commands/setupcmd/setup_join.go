@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
@@ -90,18 +91,16 @@ func (r *setupJoinRunner) Run(streams cli.Streams, args []string) (err error) {
 		return err
 	}
 	if r.configDir != "" {
-		err = r.install(streams, installation{dir: r.configDir, gid: ownGroup}, s, nil)
-	} else {
-		err = suggestRoot(r.installHost(streams, s))
+		return r.install(streams, installation{dir: r.configDir, gid: ownGroup}, s, nil)
 	}
-	if err == nil {
-		r.report(streams, s)
-	}
-	return err
+	return suggestRoot(r.installHost(streams, s))
 }
 
 func readSecret(streams cli.Streams, args []string) (*joinSecret, error) {
 	source := "-"
+	if len(args) > 0 && strings.Contains(args[0], "{") { // an error about that file would print the secret
+		return nil, errors.New("the argument must be the name of a file, not the secret itself")
+	}
 	if len(args) > 0 && args[0] != "-" {
 		source = "@" + args[0]
 	} else if cli.IsTerminal(streams.In) {
@@ -134,11 +133,20 @@ func (r *setupJoinRunner) installHost(streams cli.Streams, s *joinSecret) error 
 	if r.bind.IsValid() && !r.bind.IsUnspecified() {
 		host.https = slices.Compact([]string{r.bind.String(), "127.0.0.1"})
 	}
-	more := []file{{mainConfig, []byte(host.text())}}
+	more, units := []file{{mainConfig, []byte(host.text())}}, "muster"
 	if s.isServer() {
-		more = append(more, backupTokenFile(s.Management))
+		more, units = append(more, backupTokenFile(s.Management)), "muster muster-backup.timer"
 	}
-	return r.install(streams, target, s, more)
+	// A reload applies new tokens and certificates, but it would not enable ACLs.
+	apply := "restart"
+	if old, _ := readJoined(target.dir); old != nil && old.NodeName == r.node && old.Server == s.isServer() && old.BindAddr == r.bind && (!old.Server || old.BootstrapExpect == r.expect) {
+		apply = "reload"
+	}
+	if err := r.install(streams, target, s, more); err != nil {
+		return err
+	}
+	fmt.Fprintf(streams.Out, "Start it with \"sudo systemctl enable --now %s\". If it already runs, use \"sudo systemctl %s muster\".\n", units, apply)
+	return nil
 }
 
 // install writes the join settings, and then the files in more.
@@ -153,6 +161,7 @@ func (r *setupJoinRunner) install(streams cli.Streams, target installation, s *j
 	if err := target.install(streams, slices.Concat(files, []file{{joinConfig, append(settings, '\n')}}, more)); err != nil {
 		return err
 	}
+	fmt.Fprintf(streams.Out, "%s is %s in the datacenter %s.\n", r.node, r.role(s), s.Datacenter)
 	if s.isServer() || !exists(filepath.Join(target.dir, keyFile)) {
 		return nil
 	}
@@ -212,22 +221,15 @@ func (r *setupJoinRunner) settings(s *joinSecret, nodeToken string) *joinSetting
 	return c
 }
 
-// report tells the user what the host now is, and how to start it.
-func (r *setupJoinRunner) report(streams cli.Streams, s *joinSecret) {
-	role, units := "a client agent", "muster"
-	if s.isServer() {
-		units = "muster muster-backup.timer"
-		switch r.expect {
-		case 0:
-			role = "a server that joins the existing servers"
-		case 1:
-			role = "a server that forms a new cluster alone"
-		default:
-			role = fmt.Sprintf("a server that waits for %d servers to form a new cluster, or joins an existing one,", r.expect)
-		}
+// role describes the agent for the user.
+func (r *setupJoinRunner) role(s *joinSecret) string {
+	switch {
+	case !s.isServer():
+		return "a client agent"
+	case r.expect == 0:
+		return "a server that joins the existing servers"
+	case r.expect == 1:
+		return "a server that forms a new cluster alone"
 	}
-	fmt.Fprintf(streams.Out, "%s is %s in the datacenter %s.\n", r.node, role, s.Datacenter)
-	if r.configDir == "" {
-		fmt.Fprintf(streams.Out, "Start it with \"sudo systemctl enable --now %s\". If it already runs, use \"sudo systemctl reload muster\".\n", units)
-	}
+	return fmt.Sprintf("a server that waits for %d servers to form a new cluster, or joins an existing one,", r.expect)
 }

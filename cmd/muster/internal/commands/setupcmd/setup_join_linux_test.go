@@ -50,7 +50,7 @@ func initTwoClusters(t *testing.T) (other map[string]any) {
 
 func TestInit(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for arguments, want := range map[string]string{"a/b": `one is "a/b"`, "-datacenter=a.b x": "datacenter may contain only", "-domain=a..b x": "empty label"} {
+	for arguments, want := range map[string]string{"a/b": `one is "a/b"`, "server-1=10.0.0.1": "is no valid entry", "-datacenter=a.b x": "datacenter may contain only", "-domain=a..b x": "empty label"} {
 		run("setup init "+arguments).Check(t, clitest.Want{Err: want, Code: 1})
 	}
 	writeText(t, cliEnvironment, "")
@@ -94,6 +94,8 @@ func TestJoinRejectsInvalidSecrets(t *testing.T) {
 		`require "server.dc2.consul"`:       {"datacenter": "dc2"},
 		`require "server.dc1.internal"`:     {"domain": "internal."},
 		"key is not the private key":        {"key": other["key"]},
+		`one address, but one is ""`:        {"servers": []string{"a", ""}},
+		`one address, but one is "a b"`:     {"servers": []string{"a b"}},
 		"retry_join must be addresses such": {"servers": []string{"http://a"}},
 	} {
 		editSecret(t, serverSecret, changes)
@@ -106,6 +108,7 @@ func TestJoinRejectsInvalidSecrets(t *testing.T) {
 	for input, want := range map[string]string{"": "not valid JSON", `{"token": "a"`: "not valid JSON", "[]": "not a JSON object"} {
 		runLine(input, "setup", "join", "-config-dir=config").Check(t, clitest.Want{Err: want, Code: 1})
 	}
+	run(`setup join {"token":"x"}`).Check(t, clitest.Want{Err: "not the secret itself", Code: 1})
 	for flag, want := range map[string]string{"-node=a/b": "pass another name with -node", "-expect=-1": "must not be negative", "-bind=eth0": "must be an IP address"} {
 		run("setup join -config-dir=config "+flag+" server.secret").Check(t, clitest.Want{Err: want, Code: 1})
 	}
@@ -136,7 +139,13 @@ func TestJoinInstallsAHost(t *testing.T) {
 	clitest.ExpectMode(t, dir+keyFile, 0o640)
 	shell(t, "grep -qf root.token "+dir+backupEnvironment)
 
-	mustRun(t, joinCommand(t)+"-expect=0 server.secret")
+	for _, want := range []string{"systemctl restart", "systemctl reload"} { // only the first run changes the flags
+		if got := run(joinCommand(t) + "-expect=0 server.secret"); !strings.Contains(got.Out, want) {
+			t.Errorf("want advice to run %s: %+v", want, got)
+		}
+	}
+	mustRun(t, "tls bootstrap -servers=a=10.0.0.1 cluster")
+	run(hostCommand(t)+"cluster/a").Check(t, clitest.Want{Err: "would override these files", Code: 1})
 	expectText(t, dir+"muster.hcl", "min_quorum = 3", `https = "0.0.0.0"`)
 	shell(t, "! grep -r bootstrap_expect host")
 
