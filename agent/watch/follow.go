@@ -28,6 +28,8 @@ type Get func(ctx context.Context, path string, parameters url.Values, token str
 type Change struct {
 	Index uint64
 	Data  json.RawMessage
+	// Filtered is set if ACLs have removed entries from Data.
+	Filtered bool
 }
 
 // input returns the data for a handler. Without the final newline, a shell's read command
@@ -61,6 +63,18 @@ func (f *Follower) Next(ctx context.Context) (Change, error) {
 			return change, err
 		}
 	}
+}
+
+// After sends one query that blocks until the data is newer than index, and returns the result even
+// if it has not changed. It is for callers that choose each index themselves, instead of calling
+// [Follower.Next]. An index of zero does not block.
+func (f *Follower) After(ctx context.Context, index uint64) (Change, error) {
+	f.index = index
+	change, err := f.query(ctx)
+	if err == nil {
+		f.newest = change.Index
+	}
+	return change, err
 }
 
 // repeat makes the follower report the current data at once, even if the data has not changed.
@@ -200,7 +214,7 @@ func (f *Follower) read(response *http.Response) (Change, error) {
 	if err := json.Compact(&line, body); err != nil {
 		return Change{}, fmt.Errorf("the response is not JSON: %w", err)
 	}
-	return Change{index, line.Bytes()}, nil
+	return Change{index, line.Bytes(), response.Header.Get("X-Consul-Results-Filtered-By-ACLs") == "true"}, nil
 }
 
 // Watch calls tell with the current data, and then after each change, until ctx is canceled or
@@ -221,7 +235,7 @@ func (f *Follower) Watch(ctx context.Context, tell func(Change) error, failed fu
 				failed(err)
 			}
 			failures++
-			backoff.Sleep(ctx, retryAfter(failures, err))
+			backoff.Sleep(ctx, RetryAfter(failures, err))
 			continue
 		}
 		if failures > 0 {
@@ -236,9 +250,9 @@ func (f *Follower) Watch(ctx context.Context, tell func(Change) error, failed fu
 	}
 }
 
-// retryAfter returns the delay before the next query, after the given number of consecutive
+// RetryAfter returns the delay before the next query, after the given number of consecutive
 // failures. A failure to connect is retried without backoff, because it puts no load on the agent.
-func retryAfter(failures int, err error) time.Duration {
+func RetryAfter(failures int, err error) time.Duration {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		return firstRetry
 	}

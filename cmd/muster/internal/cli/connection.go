@@ -154,7 +154,7 @@ func (c *Connection) Client() (*api.Client, error) {
 
 // Config resolves the flags and environment into a client configuration.
 func (c *Connection) Config() (*api.Config, error) {
-	token, err := c.secret()
+	token, err := c.Secret()
 	if err != nil {
 		return nil, err
 	}
@@ -260,9 +260,9 @@ func (c *Connection) ServerAddress() string {
 	return defaultAddress
 }
 
-// secret returns the ACL token. Flags take precedence over environment variables. Among flags and
+// Secret returns the ACL token. Flags take precedence over environment variables. Among flags and
 // among variables, a token file takes precedence over a token that is given directly.
-func (c *Connection) secret() (string, error) {
+func (c *Connection) Secret() (string, error) {
 	switch {
 	case c.tokenFile != "":
 		return ReadToken(string(c.tokenFile))

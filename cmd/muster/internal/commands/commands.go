@@ -35,7 +35,7 @@ func Root() *cli.Command {
 	)
 	root.Sections = []cli.Section{
 		{Title: "Get started", Names: []string{"demo", "agent", "status"}},
-		{Title: "Register and discover services", Names: []string{"services", "catalog", "watch", "bridge"}},
+		{Title: "Register and discover services", Names: []string{"services", "catalog", "template", "watch", "bridge"}},
 		{Title: "Deploy services and control traffic", Names: []string{"drain", "undrain", "consumers", "traffic", "maint"}},
 		{Title: "Troubleshoot", Names: []string{"why", "doctor", "dns", "health", "monitor", "info", "rtt", "debug"}},
 		{Title: "Store data and coordinate", Names: []string{"kv", "lock", "event", "exec", "etcd", "zookeeper"}},

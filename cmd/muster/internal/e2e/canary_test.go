@@ -6,9 +6,7 @@ import (
 	"math"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -191,27 +189,16 @@ func TestE2ECanary(t *testing.T) {
 	}
 }
 
-// watchWith starts "muster watch" with a script from the configs directory as its handler, and
-// waits until the script has written file for the first time.
-func watchWith(t *testing.T, agent *proctest.Agent, script, file string, arguments ...string) {
-	findProgram(t, "jq")
-	watch := startMuster(t, append([]string{"watch", "-http-addr=" + agent.Address(), "-type=service", "-service=web",
-		"-token-file=" + loadBalancerTokenFile(t, agent),
-		"-passingonly=true", "-shell=false", filepath.Join(sourceTop, "configs", script), "web", file}, arguments...)...)
-	t.Cleanup(func() { watch.Stop(t, os.Interrupt) }) // which ends a running handler
-	eventually(t, settleLimit, script+" writes the instances", func(context.Context) error {
-		text, err := os.ReadFile(file)
-		if err == nil && strings.Count(string(text), "127.0.0.1:") != 3 {
-			err = fmt.Errorf("it wrote %s", text)
-		}
-		return err
-	})
+func startWeightedNginx(t *testing.T, program string, agent *proctest.Agent) *haproxy {
+	return startNginxWithReload(t, program, agent, "")
 }
 
-func startWeightedNginx(t *testing.T, program string, agent *proctest.Agent) *haproxy {
+// startNginxWithReload runs nginx with the sample template for three instances, and without retries.
+// The shell commands in before precede each reload, with the name of nginx's PID file in $PID.
+func startNginxWithReload(t *testing.T, program string, agent *proctest.Agent, before string) *haproxy {
 	dir, address := t.TempDir(), "127.0.0.1:"+strconv.Itoa(proctest.FreePorts(t).HTTP)
-	watchWith(t, agent, "nginx-upstream.sh", dir+"/web.conf", "sh", "-c", `[ ! -s "$0" ] || kill -HUP "$(cat "$0")"`, dir+"/nginx.pid")
-	text := "daemon off;\npid nginx.pid;\nerror_log stderr;\nevents {}\nhttp {\naccess_log off;\ninclude " + dir + "/web.conf;\n"
+	keepFile(t, agent, "nginx", dir+"/web.conf", 3, fmt.Sprintf("PID=%q; ", dir+"/nginx.pid")+before+signalOnceRunning("HUP", dir+"/nginx.pid"))
+	text := "daemon off;\npid nginx.pid;\nerror_log stderr;\nevents {}\nhttp {\naccess_log off;\nproxy_next_upstream off;\ninclude " + dir + "/web.conf;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		text += kind + "_temp_path " + dir + "/" + kind + ";\n"
 	}
@@ -222,7 +209,7 @@ func startWeightedNginx(t *testing.T, program string, agent *proctest.Agent) *ha
 
 func startWeightedTraefik(t *testing.T, program string, agent *proctest.Agent) *haproxy {
 	dir, address := t.TempDir(), "127.0.0.1:"+strconv.Itoa(proctest.FreePorts(t).HTTP)
-	watchWith(t, agent, "traefik-service.sh", dir+"/web.yml")
+	keepFile(t, agent, "traefik", dir+"/web.yml", 3, "")
 	if err := os.WriteFile(dir+"/routers.yml", []byte(manualSample(t, "load-balancing.md", "Traefik with a generated file")), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -122,7 +122,7 @@ func checkChartSecrets(t *testing.T, k *kubeCluster, namespace string) {
 	k.expectRefusal(t, namespace, "servers=5,domain=example", "set datacenter=east")
 
 	uninstall()
-	if got := k.objects(t, namespace, "muster"); !slices.Equal(got, []string{"secrets/muster-server"}) {
+	if got := k.objects(t, namespace, "muster"); !slices.Equal(got, []string{"secrets/muster-client", "secrets/muster-server"}) {
 		t.Errorf("an uninstall has left %q", got)
 	}
 	k.install(t, namespace, "muster", values, "servers=5")

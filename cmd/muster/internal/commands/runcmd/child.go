@@ -9,7 +9,7 @@ import (
 	"github.com/muster-sd/muster/internal/sys/subprocess"
 )
 
-// child is the program that "muster lock" or "muster watch" runs.
+// child is the program that "muster lock", "muster template" or "muster watch" runs.
 //
 // Its run method returns the program's exit code, which is negative if a signal killed the program,
 // or an error if the program did not start. When the context is canceled, run sends SIGTERM to the

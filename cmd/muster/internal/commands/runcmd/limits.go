@@ -24,6 +24,8 @@ const (
 	// agent. It is shorter than lockRenewal, because the next renewal is the last one that can
 	// succeed within renewalTimeout.
 	slowRenewal = lockRenewal - 500*time.Millisecond
+	// templateWait is how long "muster template" gathers changes by default.
+	templateWait = 2 * time.Second
 	// exitBrokenPipe is the exit code that shells report for SIGPIPE.
 	exitBrokenPipe = 141
 	// maxExecLine is the maximum length of an output line in bytes. Longer lines are split.

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
@@ -107,7 +108,9 @@ func (r *watchRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	}
 	r.query.Prefix = cli.ReadPrefix(r.query.Prefix)
-	get, err := watchGetter(&r.connection)
+	// With this User-Agent, agents count the watch as a consumer of the service. They do not count
+	// the other commands, which send "muster-cli".
+	get, err := watchGetter(&r.connection, func(url.Values) string { return "muster-watch" })
 	if err != nil {
 		return err
 	}
@@ -198,29 +201,32 @@ func (r *watchRunner) warnIfHidden(stderr io.Writer, c watch.Change) {
 	r.warned = r.connection.Filtered()
 }
 
-// watchGetter returns a function that sends blocking queries to the agent. After a denied request,
-// that function reads the token file again, because the token may have been replaced.
-func watchGetter(c *cli.Connection) (watch.Get, error) {
+// watchGetter returns a function that sends blocking queries to the agent, and is safe for concurrent
+// use. After a denied request, that function reads the token file again, because the token may have
+// been replaced. program returns the User-Agent for a request's parameters.
+func watchGetter(c *cli.Connection, program func(url.Values) string) (watch.Get, error) {
 	config, err := c.Config()
 	if err != nil {
 		return nil, err
 	}
 	config.HttpClient.Timeout = 0 // each request's context has its own deadline
+	var replaced atomic.Pointer[string]
 	return func(ctx context.Context, path string, parameters url.Values, _ string) (*http.Response, error) {
 		request, err := c.NewRequest(ctx, config, http.MethodGet, path, parameters, nil)
 		if err != nil {
 			return nil, err
 		}
-		// With this User-Agent, agents count the watch as a consumer of the service. They do not
-		// count the other commands, which send "muster-cli".
-		request.Header.Set("User-Agent", "muster-watch")
+		request.Header.Set("User-Agent", program(parameters))
+		if token := replaced.Load(); token != nil {
+			request.Header.Set("X-Consul-Token", *token)
+		}
 		response, err := config.HttpClient.Do(request)
 		if fault, ok := errors.AsType[*url.Error](err); ok {
 			return nil, fault.Err // omit the URL, which differs for each request
 		}
 		if err == nil && response.StatusCode == http.StatusForbidden {
-			if current, err := c.Config(); err == nil { // the file can be empty while it is written
-				config, current.HttpClient.Timeout = current, 0
+			if token, err := c.Secret(); err == nil && token != "" { // the file can be empty while it is written
+				replaced.Store(&token)
 			}
 		}
 		return response, err

@@ -1,0 +1,71 @@
+package atomicfile
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+// Update is like [Replace] for a file of the user. It keeps the file's owner, group and mode, and a
+// new file follows the umask.
+func Update(path string, content []byte) error {
+	err := update(path, content)
+	if err == nil {
+		return nil
+	}
+	// Omit the name of the temporary file, which differs each time.
+	cause, _ := errors.AsType[syscall.Errno](err)
+	failed, _ := errors.AsType[*fs.PathError](err)
+	switch {
+	case cause == syscall.EBUSY:
+		return fmt.Errorf("cannot replace %s, which is a mount point; mount its directory instead", path)
+	case failed != nil && failed.Op == "chown":
+		return fmt.Errorf("cannot keep the owner and group of %s: %w", path, cause)
+	case cause != 0:
+		err = cause
+	}
+	return fmt.Errorf("cannot write %s: %w", path, err)
+}
+
+func update(path string, content []byte) error {
+	place, err := Find(path)
+	if err != nil {
+		return err
+	}
+	if place.Stream {
+		return errors.New("it is not a regular file")
+	}
+	mode := fs.FileMode(0o600) // until the file has the old one's owner
+	old, err := os.Stat(place.Path)
+	if errors.Is(err, fs.ErrNotExist) {
+		mode = 0o666
+	} else if err != nil {
+		return err
+	}
+	// Programs that read a whole directory skip hidden files, or select files by their extension.
+	folder := filepath.Dir(place.Path)
+	file, err := os.OpenFile(filepath.Join(folder, ".muster-"+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(content)
+	if err == nil && old != nil {
+		if err = copyOwner(file, old); err == nil {
+			err = file.Chmod(old.Mode())
+		}
+	}
+	if err == nil {
+		err = file.Sync()
+	}
+	if err = errors.Join(err, file.Close()); err == nil {
+		err = os.Rename(file.Name(), place.Path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(file.Name()))
+	}
+	return SyncFolder(folder)
+}
