@@ -23,7 +23,11 @@ func sampleTemplate(name string) string {
 // keepFile starts "muster template" with a sample, and waits until file lists count instances.
 // reload is a shell command, or empty.
 func keepFile(t *testing.T, agent *proctest.Agent, sample, file string, count int, reload string) {
-	keeper := startMuster(t, "template", "-http-addr="+agent.Address(), "-wait=100ms", "-token-file="+loadBalancerTokenFile(t, agent), sampleTemplate(sample), file, reload)
+	wait := "-wait=100ms"
+	if sample == "haproxy" {
+		wait = "-wait=2s" // the default, because HAProxy ignores a signal during a reload
+	}
+	keeper := startMuster(t, "template", "-http-addr="+agent.Address(), wait, "-token-file="+loadBalancerTokenFile(t, agent), sampleTemplate(sample), file, reload)
 	t.Cleanup(func() { keeper.Stop(t, os.Interrupt) }) // which ends a running reload
 	eventually(t, settleLimit, "the template of "+sample+" writes the instances", func(context.Context) error {
 		text, err := os.ReadFile(file)
