@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// Update is like [Replace] for a file of the user. It keeps the file's owner, group and mode, and a
-// new file follows the umask.
+// Update is like [Replace] for a file of the user. It keeps the file's owner, group and permissions,
+// and a new file follows the umask. After an error, the file is unchanged.
 func Update(path string, content []byte) error {
 	err := update(path, content)
 	if err == nil {
@@ -55,7 +55,7 @@ func update(path string, content []byte) error {
 	_, err = file.Write(content)
 	if err == nil && old != nil {
 		if err = copyOwner(file, old); err == nil {
-			err = file.Chmod(old.Mode())
+			err = errors.Join(file.Chmod(old.Mode()), copyAccessList(file, place.Path))
 		}
 	}
 	if err == nil {
@@ -67,5 +67,6 @@ func update(path string, content []byte) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(file.Name()))
 	}
-	return SyncFolder(folder)
+	_ = SyncFolder(folder) // the file has been replaced, and the caller must know that
+	return nil
 }

@@ -38,6 +38,17 @@ func TestUpdate(t *testing.T) {
 	}
 	update("changed", 0o604, owner)
 
+	// The ACL lets the user 33 read, but not the group.
+	const name, list = "system.posix_acl_access", "\x02\x00\x00\x00" + "\x01\x00\x06\x00\xff\xff\xff\xff" + "\x02\x00\x04\x00\x21\x00\x00\x00" +
+		"\x04\x00\x00\x00\xff\xff\xff\xff" + "\x10\x00\x04\x00\xff\xff\xff\xff" + "\x20\x00\x00\x00\xff\xff\xff\xff"
+	if syscall.Setxattr(path, name, []byte(list), 0) == nil { // not every file system has ACLs
+		update("again", 0o640, owner)
+		got := make([]byte, len(list))
+		if _, err := syscall.Getxattr(path, name, got); string(got) != list {
+			t.Errorf("the ACL is %q: %v", got, err)
+		}
+	}
+
 	for path, want := range map[string]string{dir + "/absent/file": "file: no such file or directory", os.DevNull: "not a regular file"} {
 		if err := atomicfile.Update(path, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", path, err, want)

@@ -33,7 +33,7 @@ type dependency struct {
 	// therefore have.
 	offered bool
 
-	stop      context.CancelFunc // ends the blocking queries; nil until they have begun
+	stop      context.CancelFunc // ends the blocking queries
 	interrupt context.CancelFunc // ends the current request or pause, so that the next has a new index
 }
 
@@ -59,6 +59,8 @@ type dependencies struct {
 	log   *onceLog
 	// changed receives a value when the result of a query has changed.
 	changed chan struct{}
+	// follows is set if each query gets blocking queries, which running counts.
+	follows bool
 	running sync.WaitGroup
 
 	// Only the goroutine that renders uses these maps. used has the results of the current round.
@@ -89,13 +91,18 @@ func (s *dependencies) get(ctx context.Context, q query) (*result, error) {
 	d := s.all[q]
 	if d == nil {
 		d = &dependency{follower: watch.Follower{Get: s.agent.Get, Query: s.watchQuery(q)}}
-		ctx, cancel := context.WithTimeoutCause(ctx, s.agent.Timeout, fmt.Errorf("the agent did not respond within %v", s.agent.Timeout))
+		first, cancel := context.WithTimeoutCause(ctx, s.agent.Timeout, fmt.Errorf("the agent did not respond within %v", s.agent.Timeout))
 		defer cancel()
 		var err error
-		if d.latest, err = d.fetch(ctx, 0, nil); err != nil {
+		if d.latest, err = d.fetch(first, 0, nil); err != nil {
 			return nil, err
 		}
-		s.all[q] = d
+		// The agent counts the first result as applied until the next query says otherwise. That query
+		// therefore does not wait for the end of a slow round.
+		if s.all[q] = d; s.follows {
+			ctx, d.stop = context.WithCancel(ctx)
+			s.running.Go(func() { s.poll(ctx, d) })
+		}
 	}
 	r := s.used[q]
 	if r == nil {
@@ -161,20 +168,14 @@ func (s *dependencies) onlyEmptyLists() (found bool) {
 	return found
 }
 
-// follow starts the blocking queries of the current round. It drops the dependencies that only
-// earlier, failed rounds have used.
-func (s *dependencies) follow(ctx context.Context) {
+// dropAbandoned drops the dependencies that only earlier, failed rounds have used.
+func (s *dependencies) dropAbandoned() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for q, d := range s.all {
-		switch {
-		case s.used[q] == nil && d.applied == nil:
+		if s.used[q] == nil && d.applied == nil {
 			d.stop()
 			delete(s.all, q)
-		case d.stop == nil:
-			var own context.Context
-			own, d.stop = context.WithCancel(ctx)
-			s.running.Go(func() { s.poll(own, d) })
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json/v2"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"regexp"
 	"slices"
@@ -22,6 +23,13 @@ type round struct {
 	ctx  context.Context
 	data *dependencies
 	log  *onceLog
+
+	// hosts has the IP addresses that the round has found, and lastHosts those of the last round that
+	// rendered the whole template. unresolved is set if a name server has failed.
+	hosts, lastHosts map[string]netip.Addr
+	unresolved       bool
+	// missedKey is set once the function "key" has failed. It then treats missing keys as empty.
+	missedKey bool
 }
 
 // functions returns the functions of the template language. The main argument of each comes last,
@@ -64,10 +72,13 @@ func (r *round) key(key string) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case entry == nil:
-		return "", fmt.Errorf("the key %q does not exist", key)
+	case entry != nil:
+		return entry.Value, nil
+	case r.missedKey:
+		return "", nil
 	}
-	return entry.Value, nil
+	r.missedKey = true
+	return "", fmt.Errorf("the key %q does not exist", key)
 }
 
 func (r *round) keyOrDefault(key, fallback string) (string, error) {
@@ -164,16 +175,25 @@ func parseBool(s string) (bool, error) {
 	return strconv.ParseBool(s)
 }
 
-// number is a JSON number. A float64 would print a million as 1e+06.
+// number is a JSON number that is not an integer. A float64 would print 0.00001 as 1e-05.
 type number float64
 
 func (n number) String() string { return strconv.FormatFloat(float64(n), 'f', -1, 64) }
 
 var asNumbers = json.WithUnmarshalers(json.UnmarshalFromFunc(func(d *jsontext.Decoder, value *any) error {
-	if d.PeekKind() == '0' {
-		*value = number(0)
+	if d.PeekKind() != '0' {
+		return errors.ErrUnsupported // continues with the default decoding
 	}
-	return errors.ErrUnsupported // continues with the default decoding
+	token, err := d.ReadToken()
+	if err != nil {
+		return err
+	}
+	if *value, err = strconv.ParseInt(token.String(), 10, 64); err != nil {
+		var fraction float64
+		fraction, err = strconv.ParseFloat(token.String(), 64)
+		*value = number(fraction)
+	}
+	return err
 }))
 
 func parseJSON(s string) (value any, err error) {

@@ -52,6 +52,9 @@ func (l *onceLog) resolved(t topic, message string) {
 
 // causeOf returns an error's text without the local port, which differs for each connection.
 func causeOf(err error) string {
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
+		return lookup.Name
+	}
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		err = op.Err
 	}

@@ -15,7 +15,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"net/netip"
 	"os"
 	"strings"
 	"text/template"
@@ -45,6 +47,7 @@ type Template struct {
 	parsed *template.Template
 	data   *dependencies
 	log    *onceLog
+	last   *round // the last round that rendered the whole template
 }
 
 // Parse parses the text of the file with the given name. print receives warnings, and the errors
@@ -57,16 +60,23 @@ func Parse(name, text string, agent Agent, print func(message string)) (*Templat
 	if err != nil && strings.Contains(err.Error(), `function "`) {
 		err = fmt.Errorf(`%w; "muster template -h" lists the functions. For any others, use consul-template, which works with Muster`, err)
 	}
-	return &Template{parsed, data, log}, err
+	return &Template{parsed, data, log, &round{}}, err
 }
 
 // Render returns the template's output for the latest data.
 func (t *Template) Render(ctx context.Context) ([]byte, error) {
 	t.data.beginRound()
 	var out bytes.Buffer
-	if err := t.parsed.Funcs((&round{ctx, t.data, t.log}).functions()).Execute(&out, nil); err != nil {
+	r := &round{ctx: ctx, data: t.data, log: t.log, hosts: map[string]netip.Addr{}, lastHosts: t.last.hosts}
+	if err := t.parsed.Funcs(r.functions()).Execute(&out, nil); err != nil {
+		// The file of an earlier process may list services that come after the missing key. Unless they
+		// are queried too, the agent confirms their drains without this process.
+		if r.missedKey {
+			_ = t.parsed.Execute(io.Discard, nil)
+		}
 		return nil, err
 	}
+	t.last = r
 	if t.data.agent.Tokenless() && t.data.onlyEmptyLists() {
 		return nil, errors.New("all results are empty, and ACLs may be the reason: the requests have no token. Pass one with -token-file")
 	}
@@ -126,9 +136,10 @@ func (d *Destination) Apply(ctx context.Context, content []byte) error {
 // after the first one. A failed round is logged and repeated.
 func (t *Template) Keep(ctx context.Context, d *Destination, wait time.Duration) {
 	defer t.data.stop()
+	t.data.follows = true
 	for failures := 0; ; {
 		content, err := t.Render(ctx)
-		t.data.follow(ctx) // the queries must run during a slow reload too
+		t.data.dropAbandoned()
 		if err == nil {
 			err = d.Apply(ctx, content)
 		}
@@ -143,7 +154,9 @@ func (t *Template) Keep(ctx context.Context, d *Destination, wait time.Duration)
 		default:
 			t.data.acknowledge()
 			t.log.resolved(roundFailed, d.Path+" is up to date again.")
-			failures = 0
+			if failures = 0; t.last.unresolved {
+				retry = time.After(maxRetry)
+			}
 		}
 		select {
 		case <-ctx.Done():

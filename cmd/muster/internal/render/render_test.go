@@ -16,6 +16,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -143,19 +144,20 @@ func TestFunctions(t *testing.T) {
 	a := newAgent()
 	a.put("app/a", "one\n")
 	a.put("app/empty", "")
-	a.put("app/json", `{"big": 1000000, "half": 0.5, "list": ["x", 2]}`)
+	a.put("app/json", `{"big": 9007199254740993, "half": 0.5, "list": ["x", 2]}`)
 	a.set("/v1/kv/app/denied", response{status: 403, body: "Permission denied"})
 	a.set("/v1/kv/dir/", pairs("dir/", "", "dir/a", "1", "dir/sub/", "", "dir/sub/b", "2"))
 	a.set("/v1/kv/", pairs("top", "1", "dir/a", "1"))
 	a.set("/v1/kv/hidden/", response{status: 404, filtered: true})
-	a.set("/v1/catalog/services", response{body: `{"web": ["z", "a"], "db": []}`})
+	a.set("/v1/catalog/services", response{body: `{"web": ["z", "a"], "db": [], "x~y": [], "z.": []}`})
 	a.set("/v1/health/service/web passing", entries(entry("b", "", "critical", 2006, `, "FailOpen": true`), entry("a", "::1", "passing", 1003, ""), entry("c", "", "passing", 0, "")))
-	a.set("/v1/health/service/web", entries(entry("p", "", "passing", 3, ""), entry("w", "", "warning", 3, ""), entry("c", "", "critical", 3, ""),
+	a.set("/v1/health/service/web", entries(entry("p", "", "passing", 3, ""), entry("w", "", "warning", 3, ""), entry("c", "", "unknown", 3, ""),
 		entry("o", "", "warning", 3, `, "FailOpen": true`), entry("d", "", "passing", 3, `, "Drained": true`)))
 	a.set("/v1/health/service/web dcwest tagv1.2 passing", entries(entry("far", "", "passing", 1, "")))
 	const ids = `{{ .ID }}={{ .Weight }} {{ end }}`
 	for text, want := range map[string]string{
 		`{{ range service "web" }}` + ids:                           "a=128 b=256 c=1 ",
+		`{{ range service "web" }}{{ .FullWeight }} {{ end }}`:      "1003 2006 1 ",
 		`{{ range service "web" "any" }}` + ids:                     "c=3 o=3 p=3 w=2 ",
 		`{{ range service "web|passing, critical" }}` + ids:         "c=3 o=3 p=3 ",
 		`{{ range service "web|warning" }}` + ids:                   "o=3 w=2 ",
@@ -165,13 +167,13 @@ func TestFunctions(t *testing.T) {
 		`{{ range services }}{{ .Name }}{{ .Tags }} {{ end }}`: "db[] web[a z] ",
 
 		`{{ key "/app/a" }}`: "one\n",
-		`{{ keyOrDefault "app/a" "x" }}{{ keyOrDefault "app/empty" "y" }}{{ keyOrDefault "app/none" "z" }}`:                                 "one\nyz",
-		`{{ keyExists "app/empty" }} {{ keyExists "app/none" }}`:                                                                            "true false",
-		`{{ ls "/dir" }} {{ tree "dir/" }} {{ ls "/" }} {{ ls "none" }}`:                                                                    "[{a dir/a 1}] [{a dir/a 1} {sub/b dir/sub/b 2}] [{top top 1}] []",
-		`{{ with key "app/json" | parseJSON }}{{ .big }} {{ gt .half 0.25 }} {{ join "," .list }} {{ in .list 2 }} {{ toJSON . }}{{ end }}`: `1000000 true x,2 true {"big":1000000,"half":0.5,"list":["x",2]}`,
-		`{{ parseJSON "" | len }} {{ parseBool "" }} {{ parseBool "true\n" }} {{ env "TEMPLATE_TEST" }} {{ len timestamp }}`:                "0 false true set 20",
-		`{{ split "," "ab,c" | contains "a" }} {{ "ab,c" | contains "a" }} {{ split "," "" | len }}`:                                        "false true 0",
-		`{{ " v1-a " | trimSpace | trimPrefix "v" | replaceAll "-" "_" | regexReplaceAll "([0-9])" "<$1>" }} {{ regexMatch "^a" "ab" }}`:    "<1>_a true",
+		`{{ keyOrDefault "app/a" "x" }}{{ keyOrDefault "app/empty" "y" }}{{ keyOrDefault "app/none" "z" }}`:                                                 "one\nyz",
+		`{{ keyExists "app/empty" }} {{ keyExists "app/none" }}`:                                                                                            "true false",
+		`{{ ls "/dir" }} {{ tree "dir/" }} {{ ls "/" }} {{ ls "none" }}`:                                                                                    "[{a dir/a 1}] [{a dir/a 1} {sub/b dir/sub/b 2}] [{top top 1}] []",
+		`{{ with key "app/json" | parseJSON }}{{ .big }} {{ gt .big 1 }} {{ gt .half 0.25 }} {{ join "," .list }} {{ in .list 2 }} {{ toJSON . }}{{ end }}`: `9007199254740993 true true x,2 true {"big":9007199254740993,"half":0.5,"list":["x",2]}`,
+		`{{ parseJSON "" | len }} {{ parseBool "" }} {{ parseBool "true\n" }} {{ env "TEMPLATE_TEST" }} {{ len timestamp }}`:                                "0 false true set 20",
+		`{{ split "," "ab,c" | contains "a" }} {{ "ab,c" | contains "a" }} {{ split "," "" | len }}`:                                                        "false true 0",
+		`{{ " v1-a " | trimSpace | trimPrefix "v" | replaceAll "-" "_" | regexReplaceAll "([0-9])" "<$1>" }} {{ regexMatch "^a" "ab" }}`:                    "<1>_a true",
 		`{{ indent 2 "a\n\nb" }}`: "  a\n\n  b",
 
 		"\n{{ key \"app/none\" }}":            `error: in.tmpl:2:3: executing "in.tmpl" at <key "app/none">: error calling key: the key "app/none" does not exist`,
@@ -230,14 +232,18 @@ func TestSamplesContainOnlyAddresses(t *testing.T) {
 		}
 		return a.render(t, string(text))
 	}
-	unusable := []string{"gone.example.com", "1.2.3", "0x7f.1", "-s", "a b; evil", "::1%x; evil", "a\nevil", "{{ evil }}"}
-	for sample, line := range map[string]string{"nginx": "server %s:80 weight=3;\n", "haproxy": " %s:80 weight 3\n", "traefik": `- {url: "http://%s:80", weight: 3}` + "\n"} {
+	unusable := []string{"gone.example.com", "::ffff:0.0.0.0", "1.2.3", "0x7f.1", "-s", "a b; evil", "::1%x; evil", "a\nevil", "{{ evil }}"}
+	for sample, line := range map[string]string{"nginx": "server %s:80 weight=3;\n", "haproxy": " %s:80 weight 3\n"} {
 		got, err := render(sample, append([]string{"192.0.2.1", "::1", "db.example.com", "six.example.com", "timeout.example.com"}, unusable...)...)
 		for _, address := range []string{"192.0.2.1", "[::1]", "192.0.2.7", "[2001:db8::7]"} {
 			if err != nil || !strings.Contains(got, fmt.Sprintf(line, address)) || strings.Count(got, "weight") != 4 || strings.Contains(got, "evil") {
 				t.Fatalf("%s lacks %s, or has more: %v\n%s", sample, address, err, got)
 			}
 		}
+	}
+	got, err := render("traefik", "::1", "timeout.example.com", "a b; evil", "a\nevil", "{{ evil }}")
+	if want := `{url: "http://[::1]:80", weight: 3}, {url: "http://timeout.example.com:80", weight: 3}, ]`; err != nil || !strings.HasSuffix(strings.Join(strings.Fields(got), " "), "[ "+want) {
+		t.Errorf("the sample for Traefik lacks %s, or has more: %v\n%s", want, err, got)
 	}
 	if got, err := render("nginx", unusable...); err != nil || !strings.Contains(got, "127.0.0.1:1 down") {
 		t.Errorf("without a usable address: %v\n%s", err, got)
@@ -461,4 +467,66 @@ func TestUnusedQueriesEnd(t *testing.T) {
 			t.Errorf("%d queries are open, want 2", k.open)
 		}
 	})
+}
+
+func TestNameServerFails(t *testing.T) {
+	defer func(real func(context.Context, string, string) ([]netip.Addr, error)) { lookupHost = real }(lookupHost)
+	keep(t, func(k *kept, start func(string)) {
+		var down atomic.Bool
+		lookupHost = func(ctx context.Context, _, host string) ([]netip.Addr, error) {
+			if down.Load() {
+				<-ctx.Done()
+				return nil, &net.DNSError{Name: host, Err: "timeout"}
+			}
+			return []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(len(host))})}, nil
+		}
+		set := func(hosts ...string) {
+			list := []string{entry("", "192.0.2.9", "passing", 1, "")}
+			for _, host := range hosts {
+				list = append(list, entry(host, host, "passing", 1, ""))
+			}
+			k.set("/v1/health/service/web passing", entries(list...))
+		}
+		set("a")
+		const text = `{{ range service "web" | resolved }}{{ .Address | trimPrefix "192.0.2." }}{{ end }}`
+		start(text)
+		down.Store(true)
+		set("a", "bb")
+		k.after(time.Minute, "91", "91") // the known address stays
+		down.Store(false)
+		k.after(time.Minute, "912", "91", "912")
+
+		down.Store(true)
+		ctx, cancel := context.WithTimeout(k.t.Context(), time.Second)
+		defer cancel()
+		interrupted, _ := k.parse(text)
+		if got, err := interrupted.Render(ctx); err == nil {
+			t.Errorf("an interrupted round has rendered %q", got)
+		}
+	})
+}
+
+// A new process has applied nothing. The agent must learn that, even if the first round never ends.
+func TestFirstRoundClaimsNothing(t *testing.T) {
+	const web = "/v1/health/service/web passing"
+	defer func(real func(context.Context, string, string) ([]netip.Addr, error)) { lookupHost = real }(lookupHost)
+	lookupHost = func(ctx context.Context, _, _ string) ([]netip.Addr, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	for name, text := range map[string]string{
+		"missing keys": `{{ key "a" }}{{ key "b" }}{{ service "web" }}`,
+		"slow round":   `{{ service "web" | resolved }}`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			keep(t, func(k *kept, start func(string)) {
+				k.set(web, entries(entry("a", "slow.example.com", "passing", 1, "")))
+				start(text)
+				k.after(time.Second, "")
+				if k.sent[web] != nothingApplied {
+					t.Errorf("the last requests have the indexes %v", k.sent)
+				}
+			})
+		})
+	}
 }

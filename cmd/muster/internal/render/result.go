@@ -26,15 +26,15 @@ type result struct {
 
 // Instance is an instance of a service as a template sees it. The manual lists the fields.
 type Instance struct {
-	ID, Name, Address string
-	Port              int
-	Tags              []string
-	ServiceMeta       map[string]string
-	Node, NodeAddress string
-	NodeMeta          map[string]string
-	Status            string
-	Weights           api.AgentWeights
-	Weight            int
+	ID, Name, Address  string
+	Port               int
+	Tags               []string
+	ServiceMeta        map[string]string
+	Node, NodeAddress  string
+	NodeMeta           map[string]string
+	Status             string
+	Weights            api.AgentWeights
+	Weight, FullWeight int
 
 	drained, failOpen bool
 }
@@ -95,7 +95,7 @@ func decodeInstances(data []byte) ([]Instance, error) {
 		in := Instance{
 			ID: e.Service.ID, Name: e.Service.Service, Address: cmp.Or(e.Service.Address, e.Node.Address), Port: e.Service.Port,
 			Tags: e.Service.Tags, ServiceMeta: e.Service.Meta, Node: e.Node.Node, NodeAddress: e.Node.Address, NodeMeta: e.Node.Meta,
-			Status: e.Checks.AggregatedStatus(), Weights: e.Service.Weights, Weight: e.Service.Weights.Passing, drained: e.Drained, failOpen: e.FailOpen,
+			Status: cmp.Or(e.Checks.AggregatedStatus(), api.HealthCritical), Weights: e.Service.Weights, Weight: e.Service.Weights.Passing, drained: e.Drained, failOpen: e.FailOpen,
 		}
 		if in.Status == api.HealthWarning && !in.failOpen {
 			in.Weight = in.Weights.Warning

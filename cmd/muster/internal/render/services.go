@@ -2,20 +2,14 @@ package render
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"math"
-	"net"
-	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/hashicorp/consul/api"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-sd/muster/agent/watch"
-	"github.com/muster-sd/muster/catalog"
 )
 
 // statusFilters are the words of a service's filter.
@@ -62,6 +56,7 @@ func (r *round) service(arguments ...string) (instances []Instance, err error) {
 		}
 	}
 	for i, in := range instances {
+		instances[i].FullWeight = max(1, in.Weight)
 		instances[i].Weight = max(1, int(math.Round(float64(in.Weight)*maxWeight/float64(largest))))
 	}
 	return instances, nil
@@ -72,7 +67,14 @@ func (r *round) services() ([]Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	return found.services, nil
+	// Most templates pass each name to "service", so one such name would fail every round.
+	return slices.DeleteFunc(slices.Clone(found.services), func(s Service) bool {
+		unusable := strings.ContainsAny(s.Name, "~?@|") || strings.HasSuffix(s.Name, ".")
+		if unusable {
+			r.log.once(warning, s.Name, fmt.Sprintf("Warning: omitting the service %q, because a template cannot query that name.", s.Name))
+		}
+		return unusable
+	}), nil
 }
 
 func byTag(instances []Instance) map[string][]Instance {
@@ -83,62 +85,4 @@ func byTag(instances []Instance) map[string][]Instance {
 		}
 	}
 	return tagged
-}
-
-// lookupHost resolves a host name. Tests replace it.
-var lookupHost = net.DefaultResolver.LookupNetIP
-
-// resolved returns the instances whose Address it can turn into an IP address, with brackets around
-// IPv6. Such an address cannot add directives to a file, or make a proxy reject the whole file.
-func (r *round) resolved(instances []Instance) (usable []Instance, err error) {
-	addresses, faults := make([]netip.Addr, len(instances)), make([]error, len(instances))
-	var lookups errgroup.Group
-	lookups.SetLimit(maxLookups)
-	for i, in := range instances {
-		ip, fault := catalog.ParseAddress(in.Address)
-		switch {
-		case in.Port < 1 || in.Port > math.MaxUint16:
-			faults[i] = errors.New("it has no valid port")
-		case fault != "" || ip.Zone() != "": // a zone can be any text
-			faults[i] = fmt.Errorf("its address %.80q is neither an IP address nor a host name", in.Address)
-		case ip.IsValid():
-			addresses[i] = ip
-		default:
-			lookups.Go(func() error {
-				addresses[i], faults[i] = resolve(r.ctx, in.Address)
-				return nil
-			})
-		}
-	}
-	_ = lookups.Wait() // the errors are in faults
-	var outage error
-	for i, in := range instances {
-		if faults[i] != nil {
-			if failed, ok := errors.AsType[*net.DNSError](faults[i]); ok && !failed.IsNotFound {
-				outage = failed
-			}
-			r.log.once(warning, in.Node+" "+in.ID+" "+in.Address, fmt.Sprintf("Warning: omitting the instance %q on %q: %v", in.ID, in.Node, faults[i]))
-			continue
-		}
-		if in.Address = addresses[i].Unmap().WithZone("").String(); strings.Contains(in.Address, ":") {
-			in.Address = "[" + in.Address + "]"
-		}
-		usable = append(usable, in)
-	}
-	if usable == nil { // an outage of the name server must not empty a proxy
-		return nil, outage
-	}
-	return usable, nil
-}
-
-// resolve returns the lowest address of a host, which is an IPv4 address if the host has any. The
-// result does not depend on the order of the answers, which would change the file in every round.
-func resolve(ctx context.Context, host string) (netip.Addr, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	found, err := lookupHost(ctx, "ip", host)
-	if err != nil {
-		return netip.Addr{}, err
-	}
-	return slices.MinFunc(found, func(a, b netip.Addr) int { return a.Unmap().Compare(b.Unmap()) }), nil
 }
