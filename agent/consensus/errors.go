@@ -63,7 +63,7 @@ func translateError(err error) (ours error, known bool) {
 	case errors.Is(err, raft.ErrNotLeader):
 		return ErrNotLeader, true
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%w: Raft did not accept the write within %v", ErrBusy, QueueTimeout), true
+		return errNotAccepted, true
 	case errors.Is(err, raft.ErrLeadershipLost):
 		return ErrLeadershipLost, true
 	case errors.Is(err, raft.ErrRaftShutdown):
@@ -73,3 +73,6 @@ func translateError(err error) (ours error, known bool) {
 	}
 	return err, false
 }
+
+// errNotAccepted is the error of a command that has waited for QueueTimeout, and that Raft has never seen.
+var errNotAccepted = fmt.Errorf("%w: Raft did not accept the write within %v", ErrBusy, QueueTimeout)

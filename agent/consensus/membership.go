@@ -93,7 +93,7 @@ func (n *Node) waitForChange(changed <-chan error) error {
 			if n.begin() {
 				go func() {
 					defer n.calls.Done()
-					_ = n.raft.Barrier(QueueTimeout).Error()
+					_ = n.errorOf(n.raft.Barrier(QueueTimeout))
 				}()
 			}
 		}

@@ -337,7 +337,7 @@ func TestStopHanging(t *testing.T) {
 	if fresh, err := n.Bootstrap(); err != nil || !fresh {
 		t.Fatal(fresh, err)
 	}
-	for n.raft.State() != raft.Leader {
+	for n.raft.LastIndex() < 3 { // until the leader's first barrier, which would wait for the command
 		runtime.Gosched()
 	}
 	result := make(chan error, 1)
