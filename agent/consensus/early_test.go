@@ -260,6 +260,7 @@ func TestWriteWaitsForOneSync(t *testing.T) {
 		for range 5 {
 			c.await("a write", func() bool { return c.write() == nil })
 		}
+		c.await("the pipelines", func() bool { return len(c.leader().node.Load().transport.pipelines.all()) == 2 })
 		began := time.Now()
 		for range writes {
 			if err := c.write(); err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"sync"
 	"time"
 
@@ -28,20 +27,15 @@ const (
 	typeRequestPreVote
 )
 
-// dialOnly keeps the library's transport from accepting connections.
-type dialOnly struct{ *streamLayer }
-
-func (d dialOnly) Accept() (net.Conn, error) {
-	<-d.ended
-	return nil, net.ErrClosed
-}
+// typePipeline is the first byte of a connection that carries a [pipeline].
+const typePipeline = 0xF1
 
 // accept serves incoming connections, until the transport is closed and all of them have ended.
 func (t *transport) accept() {
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	for {
-		conn, err := t.layer.Accept()
+		conn, err := t.layer.accept()
 		if err != nil {
 			select {
 			case <-t.layer.ended:
@@ -60,7 +54,7 @@ func (t *transport) accept() {
 }
 
 // serve answers the requests on a connection, until that fails.
-func (t *transport) serve(conn net.Conn) error {
+func (t *transport) serve(conn *servedConn) error {
 	select {
 	case <-t.ready:
 	case <-t.stopping:
@@ -76,10 +70,16 @@ func (t *transport) serve(conn net.Conn) error {
 		if err != nil {
 			return err
 		}
+		if kind == typePipeline {
+			return t.servePipeline(conn, in)
+		}
 		metrics.MeasureSince([]string{"raft", "net", "getRPCType"}, began)
 		answer, err := t.serveRequest(kind, in, decoder)
 		if err != nil {
 			return err
+		}
+		if response, _ := answer.Response.(*raft.AppendEntriesResponse); response != nil {
+			offerPipeline(response)
 		}
 		text := ""
 		if answer.Error != nil {

@@ -28,7 +28,7 @@ func TestLargeEntryIsDecodedOnce(t *testing.T) {
 	cfg := alone("", new(counter))
 	cfg.Stream = tcpPeer{listener}
 	defer stop(t, open(t, cfg))
-	leader := raft.NewNetworkTransport(dialOnly{newStreamLayer(cfg.Stream, "x")}, 1, 0, io.Discard)
+	leader := raft.NewNetworkTransport(newStreamLayer(cfg.Stream, "x"), 1, 0, io.Discard)
 	defer leader.Close()
 
 	request := &raft.AppendEntriesRequest{

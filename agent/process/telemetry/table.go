@@ -248,7 +248,7 @@ var measured = []metric{
 	{"raft.rpc.requestVote", timer, servers, "Time to process a vote request."},
 	{"raft.rpc.installSnapshot", timer, servers, "Time to install a snapshot from the leader."},
 	{"raft.net.getRPCType", timer, labelled, "Time that a Raft connection waited for its next request."},
-	{"raft.net.rpcDecode", timer, labelled, "Time to read and decode a Raft request."},
+	{"raft.net.rpcDecode", timer, labelled, "Time to read and decode a Raft request. The raft.net timers omit the entries for a follower that has caught up."},
 	{"raft.net.rpcEnqueue", timer, labelled, "Time to pass a decoded Raft request on for processing."},
 	{"raft.net.rpcRespond", timer, labelled, "Time to process a Raft request and encode its response."},
 	{"raft.thread.main.saturation", timer, servers, "Fraction of time that the main Raft loop was busy, from 0 to 1."},

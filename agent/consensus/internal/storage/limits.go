@@ -64,7 +64,7 @@ const (
 	preallocateBytes = 256 << 10
 
 	// maxFrameGuesses limits how many lengths [hasOneBadHeader] tries for a frame with a corrupt
-	// header. It is larger than the number of entries in a batch.
+	// header. It is larger than the number of entries in a batch, which package consensus limits to 120.
 	maxFrameGuesses = 128
 
 	// maxManifestBytes limits the manifest, which has about 250 bytes per segment.
