@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/coalesce"
 	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -184,6 +185,11 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 	if !zookeeper && !state.MayGrow(r.cmd) {
 		return s.execute(ctx, r)
 	}
+	if batch, ok := r.cmd.(*health.Transaction); ok {
+		if err := s.checkBatch(batch, len(r.entry)); err != nil {
+			return state.Result{}, err
+		}
+	}
 	if bytes := entryGrowth * len(r.entry); bytes > memory.Small && s.nextHeadroom() > 0 {
 		reservation, err := s.growth.pending.Reserve(ctx, memory.Claim{Bytes: bytes})
 		if err != nil {
@@ -219,6 +225,26 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 		}
 	}
 	return s.execute(ctx, r)
+}
+
+// checkBatch returns an error if some server lacks the memory to store and apply a batch. A committed
+// entry that crashes a server would crash it again at each start. A batch within the budget for
+// requests is never refused.
+func (s *Store) checkBatch(batch *health.Transaction, bytes int) error {
+	values := 0
+	for _, o := range batch.Ops {
+		if o.KV != nil && len(o.KV.Value) > 0 {
+			values++
+		}
+	}
+	v := s.Machine.View()
+	limit, need := s.headroom(v).limit, int64(batchCopies*bytes+batchValueBytes*values)
+	if left := max(limit.Runtime()-v.Bytes(), limit.InFlight()); need > left {
+		return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf(
+			"not enough memory for a batch of %d values and %d bytes: it needs about %d bytes, and a memory limit of %d bytes (%s) leaves %d; split the batch, or give the servers more memory",
+			values, bytes, need, limit.Bytes, limit.Source, left)}
+	}
+	return nil
 }
 
 // reapAll removes all tombstones of deleted KV entries ahead of time, to free memory. Blocking

@@ -239,3 +239,28 @@ func TestOutdatedReadersGiveWayBeforeWrites(t *testing.T) {
 		})
 	}
 }
+
+func TestBatchMustFitIntoMemory(t *testing.T) {
+	for _, c := range []struct {
+		limit           int64
+		keys, valueSize int
+		verb            kv.Verb
+		fits            bool
+	}{
+		{256 << 20, 25_000, 450, "set", true},
+		{160 << 20, 25_000, 450, "set", false},
+		{160 << 20, 24, 500_000, "set", true},
+		{96 << 20, 24, 500_000, "set", false},
+		{96 << 20, 25_000, 0, "delete", true},
+		{8 << 20, 4, 500_000, "set", true},
+	} {
+		batch := new(health.Transaction)
+		for i := range c.keys {
+			batch.Ops = append(batch.Ops, health.TxnOp{KV: &kv.TxnOp{Verb: c.verb, Key: fmt.Sprint("app/", i), Value: make([]byte, c.valueSize)}})
+		}
+		_, err := apply(t.Context(), newLimitedLeader(t, memory.Limit{Bytes: c.limit, Source: "test"}), batch)
+		if refused := mvcc.CodeOf(err) == mvcc.TooLarge && strings.Contains(err.Error(), fmt.Sprint("memory limit of ", c.limit)); refused == c.fits || c.fits && err != nil {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}

@@ -69,6 +69,10 @@ const (
 	// entryGrowth estimates the memory that a write adds, as a multiple of the size of its log
 	// entry.
 	entryGrowth = 8
+	// While a server stores and applies a batch, it needs batchCopies times the size of the entry, and
+	// batchValueBytes for each value that it writes. Both include garbage, and were measured under RLIMIT_DATA.
+	batchCopies     = 6
+	batchValueBytes = 2500
 	// rateLogInterval is the minimum time between rate limit warnings.
 	rateLogInterval = 10 * time.Second
 )

@@ -427,7 +427,6 @@ func TestBusy(t *testing.T) {
 	}{
 		"calls":     {&n.server.calls, MaxCalls},
 		"receiving": {&n.server.receiving, MaxReceiving},
-		"bytes":     {&n.server.receivingBytes, MaxReceivingBytes},
 	} {
 		count.of.Add(count.limit)
 		if _, err := c.Apply(t.Context(), "a", long); !Unsent(err) || !strings.Contains(err.Error(), fmt.Sprintf("the limit is %d", count.limit)) {

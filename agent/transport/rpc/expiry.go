@@ -78,11 +78,7 @@ func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
 		_, err := c.sendExpiring(ctx, call, 0)
 		return err
 	}
-	lifetime := min(writeLifetime*time.Duration(c.TimeoutFactor()), longWriteLifetime)
-	if call.head.datacenter != "" {
-		lifetime = longWriteLifetime
-	}
-	lifetime += time.Duration(call.size) * time.Second / writeRate
+	lifetime := c.firstLifetime(call)
 	for sends := 1; ; sends++ {
 		sent := time.Now()
 		expiry, err := c.sendExpiring(ctx, call, lifetime)
@@ -100,11 +96,33 @@ func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
 	}
 }
 
+// firstLifetime returns the lifetime of a call's first attempt, without the round trips.
+func (c *Client) firstLifetime(call expiringCall) time.Duration {
+	lifetime := min(writeLifetime*time.Duration(c.TimeoutFactor()), longWriteLifetime)
+	if call.head.datacenter != "" {
+		lifetime = longWriteLifetime
+	}
+	return lifetime + time.Duration(call.size)*time.Second/writeRate
+}
+
 // sendExpiring makes a call once, and returns its expiry on this agent's clock. The expiry is zero
 // if the call was not sent or does not expire.
 func (c *Client) sendExpiring(ctx context.Context, call expiringCall, lifetime time.Duration) (expiry time.Time, _ error) {
-	a, pinging, began := &call.attempt, false, time.Now()
+	a, heldBack, began := &call.attempt, false, time.Now()
 	err := c.call(ctx, call.to, call.head, call.size, call.monitored, func(conn *clientConn) error {
+		var place *windowPlace
+		if call.size > MaxMessageBytes && !a.Inherited() { // an inherited lifetime has already begun
+			window := conn.window
+			if call.head.datacenter != "" {
+				window = conn.relayWindow
+			}
+			var err error
+			if place, err = window.enter(ctx, call.size); err != nil {
+				heldBack = true
+				return err
+			}
+			defer place.leave()
+		}
 		// The conversion of the expiry to the server's clock subtracts an allowance for drift,
 		// which grows with the age of the clock sample. A write that expires soon therefore needs a
 		// recent sample, or the allowance would use up its time.
@@ -116,17 +134,21 @@ func (c *Client) sendExpiring(ctx context.Context, call expiringCall, lifetime t
 			lifetime -= time.Since(began)
 		}
 		if err != nil {
-			pinging = true
+			heldBack = true
 			return err
 		}
-		expiry = expiryOf(ctx, a, lifetime+2*sample.roundTrip+flowControlTime(call.size, min(sample.roundTrip, conn.raw.roundTrip)))
+		transit := 2*sample.roundTrip + flowControlTime(call.size, min(sample.roundTrip, conn.raw.roundTrip))
+		if lifetime += transit; place != nil {
+			lifetime = max(lifetime, place.lifetime(c.firstLifetime(call)+transit))
+		}
+		expiry = expiryOf(ctx, a, lifetime)
 		call.head.attempt = headOf(a, sample, expiry, call.head.datacenter == "")
 		if err = call.do(conn); mvcc.CodeOf(err) == mvcc.Expired {
 			conn.clock.Store(nil) // discard the sample, because a clock may have jumped
 		}
 		return err
 	})
-	if pinging {
+	if heldBack {
 		if l, ok := errors.AsType[*lost](err); ok {
 			err = l.err
 		}

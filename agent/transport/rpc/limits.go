@@ -188,13 +188,19 @@ const (
 	// [MaxMessageBytes]. Further requests are refused as busy.
 	MaxReceiving = 2048
 
-	// MaxReceivingBytes limits the total size of the split requests that a server is reassembling,
-	// not counting their first messages.
-	MaxReceivingBytes = 128 << 20
+	// maxWindowBytes is the largest size of a [writeWindow]. A leader admits no more at a time.
+	maxWindowBytes = 64 << 20
+	// sharedLifetimes multiplies the lifetime of a write that shares a [writeWindow]. The window can
+	// double before a write shows that it is too large.
+	sharedLifetimes = 3
+
+	// congestedPing is the delay of a ping, beyond the round trip, from which a connection counts as
+	// congested; see [IdleTimer].
+	congestedPing = 500 * time.Millisecond
 
 	// RequestTimeout is the time limit for receiving the first message of a request. A split
 	// request gets additional time for its size, at a rate of SlowestRequest bytes per second. The
-	// server closes the connection of a client that takes longer.
+	// server closes the connection of a client that takes longer, unless other data keeps arriving on it.
 	RequestTimeout = 10 * time.Second
 	SlowestRequest = 256 << 10
 

@@ -31,6 +31,7 @@ func (c *Client) Query(ctx context.Context, to string, r *QueryRequest, each fun
 
 // query sends a query on a connection, and passes each reply to each.
 func (c *Client) query(ctx context.Context, conn *clientConn, head *request, r *QueryRequest, each func(Reply) error) (err error) {
+	watchConn(ctx, conn)
 	streaming, s := newReplyStream(ctx, conn, r.Sharing != Unshared)
 	defer s.close()
 	buf, first := head.append(newHead(headRoom+head.stringBytes(), len(r.Query)), true, len(r.Query), MaxMessageBytes)

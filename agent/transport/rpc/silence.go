@@ -121,6 +121,10 @@ func (c *Client) endMonitor(conn *clientConn) bool {
 func (c *Client) ping(conn *clientConn) error {
 	ctx, cancel := context.WithTimeout(c.ctx, KeepaliveTimeout)
 	defer cancel()
+	return conn.ping(ctx)
+}
+
+func (conn *clientConn) ping(ctx context.Context) error {
 	var in message
 	defer in.free()
 	return conn.grpc.Invoke(ctx, pingMethod, mem.BufferSlice{}, &in)
