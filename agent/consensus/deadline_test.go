@@ -29,10 +29,10 @@ func TestConnectionDeadlines(t *testing.T) {
 		wait func(conn, other net.Conn) error
 		want time.Duration
 	}{
-		{"a call that nobody takes", func(conn, _ net.Conn) error { return write(dialedConn{conn}, 9) }, transportTimeout},
+		{"a call that nobody takes", func(conn, _ net.Conn) error { return write(chunkedConn{conn}, 9) }, transportTimeout},
 		{"a call of which a piece is taken", func(conn, other net.Conn) error {
 			go take(other, chunkBytes)
-			return write(dialedConn{conn}, 2*chunkBytes)
+			return write(chunkedConn{conn}, 2*chunkBytes)
 		}, transportTimeout},
 		{"the answer to nothing", func(conn, _ net.Conn) error { return read(&callConn{Conn: conn}) }, transportTimeout},
 		{"the answer to a large call", func(conn, other net.Conn) error {

@@ -72,6 +72,7 @@ func (t *transport) dialPipeline(offer *pipelineOffer, target raft.ServerAddress
 	dialed, wait := offer.dialed, spareTimeout
 	conn, err := t.layer.dial(target)
 	if err != nil {
+		t.logger.Debug("cannot dial a pipeline", "peer", target, "error", err)
 		dialed, wait = nil, redialInterval
 	}
 	select {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"sync"
 	"time"
 
@@ -40,14 +41,16 @@ func (t *transport) accept() {
 			select {
 			case <-t.layer.ended:
 				return
-			case <-time.After(redialInterval):
+			case <-time.After(acceptRetry):
+				t.logger.Warn("cannot accept a Raft connection", "error", err)
 				continue
 			}
 		}
 		serving.Go(func() {
 			defer conn.Close()
-			if err := t.serve(conn); !errors.Is(err, io.EOF) {
-				t.logger.Debug("closed a Raft connection", "error", err)
+			err := t.serve(conn)
+			if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) && !errors.Is(err, raft.ErrTransportShutdown) {
+				t.logger.Warn("closed a Raft connection", "from", conn.RemoteAddr(), "error", err)
 			}
 		})
 	}

@@ -23,7 +23,7 @@ func (t *transport) servePipeline(conn *servedConn, from *bufio.Reader) error {
 			if in.err != nil {
 				return
 			}
-			conn.calling.Store(false) // the leader may send nothing until it has the response
+			conn.calling.Store(from.Buffered() > 0) // the leader may send nothing more until it has the response
 			r := received{request: request}
 			if flags&flagOneWay == 0 {
 				r.responses = 1
@@ -36,7 +36,7 @@ func (t *transport) servePipeline(conn *servedConn, from *bufio.Reader) error {
 		for range requests { // until the goroutine above has ended
 		}
 	}()
-	out := wireWriter{bufio.NewWriter(conn)}
+	out := wireWriter{bufio.NewWriter(chunkedConn{conn.Conn})} // a response does not end the request that is being read
 	for first := range requests {
 		for _, r := range gatherRequests(first, requests) {
 			if err := t.passReceived(r, out); err != nil {
