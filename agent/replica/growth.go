@@ -228,8 +228,8 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 }
 
 // checkBatch returns an error if some server lacks the memory to store and apply a batch. A committed
-// entry that crashes a server would crash it again at each start. A batch within the budget for
-// requests is never refused.
+// entry that crashes a server would crash it again at each start. A configured limit
+// ends no process, so it is no reason to refuse.
 func (s *Store) checkBatch(batch *health.Transaction, bytes int) error {
 	values := 0
 	for _, o := range batch.Ops {
@@ -237,12 +237,15 @@ func (s *Store) checkBatch(batch *health.Transaction, bytes int) error {
 			values++
 		}
 	}
-	v := s.Machine.View()
-	limit, need := s.headroom(v).limit, int64(batchCopies*bytes+batchValueBytes*values)
-	if left := max(limit.Runtime()-v.Bytes(), limit.InFlight()); need > left {
+	need := int64(batchCopies*bytes + batchValueBytes*values)
+	if need <= smallBatch {
+		return nil
+	}
+	_, limit := s.Memory()
+	if left := limit.Runtime() - s.Machine.View().Bytes(); need > left && !strings.HasPrefix(limit.Source, memory.Configured) {
 		return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf(
 			"not enough memory for a batch of %d values and %d bytes: it needs about %d bytes, and a memory limit of %d bytes (%s) leaves %d; split the batch, or give the servers more memory",
-			values, bytes, need, limit.Bytes, limit.Source, left)}
+			values, bytes, need, limit.Bytes, limit.Source, max(left, smallBatch))}
 	}
 	return nil
 }

@@ -262,5 +262,8 @@ func TestBatchMustFitIntoMemory(t *testing.T) {
 		if refused := mvcc.CodeOf(err) == mvcc.TooLarge && strings.Contains(err.Error(), fmt.Sprint("memory limit of ", c.limit)); refused == c.fits || c.fits && err != nil {
 			t.Errorf("%+v: %v", c, err)
 		}
+		if _, err := apply(t.Context(), newLimitedLeader(t, memory.Limit{Bytes: c.limit, Source: memory.Configured}), batch); err != nil {
+			t.Errorf("%+v with a configured limit: %v", c, err)
+		}
 	}
 }

@@ -69,6 +69,8 @@ const (
 	// entryGrowth estimates the memory that a write adds, as a multiple of the size of its log
 	// entry.
 	entryGrowth = 8
+	// smallBatch is the need of memory up to which a batch is never refused.
+	smallBatch = 16 << 20
 	// While a server stores and applies a batch, it needs batchCopies times the size of the entry, and
 	// batchValueBytes for each value that it writes. Both include garbage, and were measured under RLIMIT_DATA.
 	batchCopies     = 6

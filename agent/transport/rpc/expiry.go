@@ -111,13 +111,10 @@ func (c *Client) sendExpiring(ctx context.Context, call expiringCall, lifetime t
 	a, heldBack, began := &call.attempt, false, time.Now()
 	err := c.call(ctx, call.to, call.head, call.size, call.monitored, func(conn *clientConn) error {
 		var place *windowPlace
-		if call.size > MaxMessageBytes && !a.Inherited() { // an inherited lifetime has already begun
-			window := conn.window
-			if call.head.datacenter != "" {
-				window = conn.relayWindow
-			}
+		// The lifetime of an inherited or urgent write has already begun, so that it must not wait.
+		if call.size > MaxMessageBytes && !a.Inherited() && !a.Urgent() {
 			var err error
-			if place, err = window.enter(ctx, call.size); err != nil {
+			if place, err = conn.windows.of(call.head.datacenter).enter(ctx, call.size); err != nil {
 				heldBack = true
 				return err
 			}

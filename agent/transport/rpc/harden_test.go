@@ -16,7 +16,6 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/testenv"
 )
 
@@ -336,7 +335,7 @@ func TestSlowClients(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				listener := newPipeListener()
-				s := NewServer(ServerConfig{Listener: listener, Handler: echoing, Budget: memory.NewBudget(func() int64 { return 16 << 20 })})
+				s := NewServer(ServerConfig{Listener: listener, Handler: echoing})
 				ctx, cancel := context.WithCancel(t.Context())
 				ended := make(chan error, 1)
 				go func() { ended <- s.Run(ctx) }()
@@ -356,7 +355,7 @@ func TestSlowClients(t *testing.T) {
 				if err := <-ended; err != nil {
 					t.Errorf("Run: %v", err)
 				}
-				if left := s.receiving.Load() + s.cfg.Budget.Usage().Bytes + s.calls.Load(); left != 0 {
+				if left := s.receiving.Load() + s.intakes.direct.arriving.Usage().Bytes + s.calls.Load(); left != 0 {
 					t.Errorf("%d is left of what was counted", left)
 				}
 			})

@@ -184,10 +184,15 @@ const (
 	silenceChecks        = 5
 	stuckChecks          = 15
 
-	// MaxReceiving is how many requests a server may be reading at once. Each holds up to twice
-	// [MaxMessageBytes]. Further requests are refused as busy.
+	// MaxReceiving is how many first messages of requests a server may be reading at once. Each holds up
+	// to twice [MaxMessageBytes]. Further requests are refused as busy.
 	MaxReceiving = 2048
 
+	// Each budget of an [intake] has 1/intakeShare of the size of the agent's budget for its clients.
+	intakeShare = 2
+
+	// maxWindows is how many datacenters have a [writeWindow] on one connection.
+	maxWindows = 64
 	// maxWindowBytes is the largest size of a [writeWindow]. A leader admits no more at a time.
 	maxWindowBytes = 64 << 20
 	// sharedLifetimes multiplies the lifetime of a write that shares a [writeWindow]. The window can

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -12,59 +13,106 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// incoming is a request that a server has read.
+// intake limits the memory of one class of large requests. A split request first waits for room for
+// its bytes, and then, like any other write, for room for its copies. A slow upload therefore holds
+// little, and never delays a request that has arrived.
+type intake struct{ arriving, executing *memory.Budget }
+
+// intakes has one intake for each step of a write's route. A request keeps its memory while it waits
+// for the next server. If two steps shared an intake, servers that write to each other would deadlock.
+// The budget of the HTTP port is separate too, so that stalled clients there cannot hold up agents.
+type intakes struct{ direct, forwarded, outbound, inbound intake }
+
+func newIntakes(limit func() memory.Limit) (all intakes) {
+	capacity := func() int64 { return limit().InFlight() / intakeShare }
+	for _, i := range []*intake{&all.direct, &all.forwarded, &all.outbound, &all.inbound} {
+		*i = intake{memory.NewBudget(capacity), memory.NewBudget(capacity)}
+	}
+	return all
+}
+
+func (all *intakes) of(conn *serverConn, head *request) intake {
+	switch {
+	case conn.remote:
+		return all.inbound
+	case head.datacenter != "":
+		return all.outbound
+	case head.forwarded:
+		return all.forwarded
+	}
+	return all.direct
+}
+
+// incoming is a request that a server has read. The caller of [Server.receive] must release memory.
 type incoming struct {
-	head request
-	body []byte
-	// memory is the request's share of [ServerConfig.Budget]. It may be set even after an error.
+	head   request
+	body   []byte
 	memory *memory.Reservation
 }
 
-// receive reads a request, and reassembles it if it is split. The caller must release its memory.
+// receive reads a request, and reassembles it if it is split.
 func (s *Server) receive(stream grpc.ServerStream, conn *serverConn, query bool) (r incoming, err error) {
-	defer s.receiving.Add(-1)
-	if s.receiving.Add(1) > MaxReceiving {
-		return r, busy("too many incoming requests", MaxReceiving)
-	}
-	var in message
-	stop := s.limitTransfer(conn, RequestTimeout)
-	err = stream.RecvMsg(&in)
-	if stop(); err != nil {
+	var b body
+	if r.head, b, err = s.receiveFirst(stream, conn, query); err != nil {
 		return r, err
 	}
-	first, beyond := in.first()
-	head, part, total, err := decodeRequest(first, beyond, query, conn.node())
-	if err != nil {
-		in.free()
-		return r, &refused{mvcc.Invalid, "the request cannot be read: " + err.Error()}
-	}
-	var b body
-	b.data, b.total = in.copyFrom(part), total
-	in.free()
 	if conn.outsider && (!query || !b.complete() || !bytes.Equal(b.data, s.cfg.PublicQuery)) {
 		return r, &refused{mvcc.ShuttingDown, StatusNoKey.String()}
 	}
-
-	// A request in one message may be a check's result, which must not wait behind large writes.
-	// Flow control holds back the rest of a split request, except for one more message.
-	claim := memory.Claim{Bytes: memory.RequestCopies * total, Request: true, Urgent: true, Received: total}
-	switch {
-	case !b.complete():
-		claim.Urgent, claim.Received, claim.Abort = false, 2*MaxMessageBytes, func() { go s.closeSlow(conn) }
-	case query:
-		claim.Bytes = 0
-	}
-	if r.memory, err = s.cfg.Budget.Reserve(stream.Context(), claim); err != nil {
-		return r, &refused{mvcc.RetryLater, "the server is busy: " + err.Error()}
-	}
-	if !b.complete() {
+	budgets := s.intakes.of(conn, &r.head)
+	claim := memory.Claim{Bytes: memory.RequestCopies * b.total}
+	if b.complete() { // it may be a check's result, which must not wait behind large writes
+		claim.Request, claim.Urgent, claim.Received = true, true, b.total
+	} else {
+		// During this wait, flow control holds back all but one more message.
+		arriving, err := s.reserve(stream.Context(), budgets.arriving, memory.Claim{Bytes: b.total, Request: true, Received: 2 * MaxMessageBytes})
+		if err != nil {
+			return r, err
+		}
+		defer arriving.Release()
 		if err := s.receiveRest(stream, conn, &b); err != nil {
 			return r, err
 		}
-		r.memory.Received()
 	}
-	r.head, r.body = head, b.data
-	return r, nil
+	if r.body = b.data; !query { // a query may block for minutes
+		r.memory, err = s.reserve(stream.Context(), budgets.executing, claim)
+	}
+	return r, err
+}
+
+// reserve waits for memory, unless the server stops first.
+func (s *Server) reserve(ctx context.Context, budget *memory.Budget, claim memory.Claim) (*memory.Reservation, error) {
+	if claim.Bytes <= memory.Small {
+		return nil, nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.stopping, cancel)()
+	reservation, err := budget.Reserve(ctx, claim)
+	if err != nil && s.stopping.Err() != nil {
+		err = &refused{errStopping.Code, errStopping.Text}
+	}
+	return reservation, err
+}
+
+// receiveFirst reads the first message of a request.
+func (s *Server) receiveFirst(stream grpc.ServerStream, conn *serverConn, query bool) (head request, b body, err error) {
+	defer s.receiving.Add(-1)
+	if s.receiving.Add(1) > MaxReceiving {
+		return head, b, busy("too many incoming requests", MaxReceiving)
+	}
+	defer s.limitTransfer(conn, RequestTimeout)()
+	var in message
+	if err := stream.RecvMsg(&in); err != nil {
+		return head, b, err
+	}
+	defer in.free()
+	first, beyond := in.first()
+	head, part, total, err := decodeRequest(first, beyond, query, conn.node())
+	if err != nil {
+		return head, b, &refused{mvcc.Invalid, "the request cannot be read: " + err.Error()}
+	}
+	return head, body{in.copyFrom(part), total}, nil
 }
 
 // receiveRest reads the further messages of a split request.

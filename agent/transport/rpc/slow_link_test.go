@@ -16,15 +16,17 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
+var smallServer = memory.Limit{Bytes: 256 << 20}
+
 // farLink runs a test in virtual time, with a client "b" and a server "a" at the given distance.
-func farLink(t *testing.T, roundTrip time.Duration, h handler, budget *memory.Budget, test func(*testing.T, *Client, *memnet.Network)) {
+func farLink(t *testing.T, roundTrip time.Duration, h handler, test func(*testing.T, *Client, *memnet.Network)) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New(1, roundTrip/2)
 		server, agent := network.Host("a", netip.MustParseAddr("127.0.0.1")), network.Host("b", netip.MustParseAddr("127.0.0.2"))
 		n := start(t, h, func(mc *MuxConfig, sc *ServerConfig) {
 			mc.Listener.Close()
 			mc.Listener, _ = server.Listen(0)
-			sc.Budget = budget
+			sc.Memory = func() memory.Limit { return smallServer }
 		})
 		test(t, client(t, n, func(cfg *ClientConfig) { cfg.Dial = agent.DialTCP }), network)
 	})
@@ -57,7 +59,7 @@ func TestConcurrentWritesOnASlowLink(t *testing.T) {
 	const count, size = 40, 500_000
 	for name, inherited := range map[string]bool{"of this agent": false, "forwarded, without a window": true} {
 		t.Run(name, func(t *testing.T) {
-			farLink(t, time.Millisecond, expiring, nil, func(t *testing.T, c *Client, network *memnet.Network) {
+			farLink(t, time.Millisecond, expiring, func(t *testing.T, c *Client, network *memnet.Network) {
 				network.Throttle("a", 512<<10)
 				together(t, count, func() error {
 					r := &ApplyRequest{Command: make([]byte, size)}
@@ -78,7 +80,7 @@ func TestConcurrentWritesOnASlowLink(t *testing.T) {
 // A stream carries one message per round trip, so a distant server needs many streams.
 func TestWindowGrowsForADistantServer(t *testing.T) {
 	const roundTrip = 100 * time.Millisecond
-	farLink(t, roundTrip, expiring, nil, func(t *testing.T, c *Client, _ *memnet.Network) {
+	farLink(t, roundTrip, expiring, func(t *testing.T, c *Client, _ *memnet.Network) {
 		write := func() error {
 			_, err := c.Apply(t.Context(), "a", &ApplyRequest{Command: make([]byte, 500_000)})
 			return err
@@ -91,35 +93,68 @@ func TestWindowGrowsForADistantServer(t *testing.T) {
 	})
 }
 
+// Large writes wait for memory. They delay neither small writes, nor those at another step of a route.
 func TestWritesCountAgainstTheBudget(t *testing.T) {
-	const size = 4 * MaxMessageBytes
-	budget := memory.NewBudget(func() int64 { return 2 * memory.RequestCopies * size })
-	var running, most atomic.Int64
+	size := int(smallServer.InFlight()) / intakeShare / memory.RequestCopies / 2
+	var running atomic.Int64
 	slow := handler{apply: func(_ context.Context, r *ApplyRequest) ([]byte, error) {
 		if len(r.Command) == size {
-			most.Store(max(most.Load(), running.Add(1)))
 			defer running.Add(-1)
-			time.Sleep(100 * time.Millisecond)
+			if running.Add(1) > 2 {
+				t.Error("more writes run at once than the budget allows")
+			}
+			time.Sleep(time.Second)
 		}
 		return nil, nil
 	}}
-	farLink(t, time.Millisecond, slow, budget, func(t *testing.T, c *Client, _ *memnet.Network) {
-		write := func(size int) func() error {
+	farLink(t, time.Millisecond, slow, func(t *testing.T, c *Client, _ *memnet.Network) {
+		write := func(r ApplyRequest) func() error {
 			return func() error {
-				_, err := c.Apply(t.Context(), "a", &ApplyRequest{Command: make([]byte, size)})
+				r := r
+				r.Attempt.Expiry = attempt.Now().Add(time.Minute) // bypasses the window
+				_, err := c.Apply(t.Context(), "a", &r)
 				return err
 			}
 		}
 		done := make(chan time.Duration)
-		go func() { done <- together(t, 20, write(size)) }()
-		time.Sleep(150 * time.Millisecond)
-		if took := together(t, 1, write(MaxMessageBytes/2)); took > 20*time.Millisecond {
-			t.Errorf("a small write has waited %v for large ones", took)
+		go func() { done <- together(t, 20, write(ApplyRequest{Command: make([]byte, size)})) }()
+		time.Sleep(1500 * time.Millisecond)
+		split := make([]byte, 2*MaxMessageBytes)
+		for name, r := range map[string]ApplyRequest{
+			"small": {Command: make([]byte, MaxMessageBytes/2)}, "forwarded": {Command: split, Forwarded: true}, "outbound": {Command: split, Datacenter: "dc2"},
+		} {
+			if took := together(t, 1, write(r)); took > 100*time.Millisecond {
+				t.Errorf("a %s write has waited %v", name, took)
+			}
+		}
+		if took := <-done; took > 11*time.Second {
+			t.Errorf("the writes took %v", took)
+		}
+	})
+}
+
+// A shared write carries those of many clients, who may have given up after a wait in the window.
+func TestSharedWriteBypassesTheWindow(t *testing.T) {
+	slow := handler{apply: func(_ context.Context, r *ApplyRequest) ([]byte, error) {
+		if len(r.Command) == ConnWindowBytes {
+			time.Sleep(time.Minute)
+		}
+		return nil, nil
+	}}
+	farLink(t, time.Millisecond, slow, func(t *testing.T, c *Client, _ *memnet.Network) {
+		done := make(chan error)
+		go func() {
+			_, err := c.Apply(t.Context(), "a", &ApplyRequest{Command: make([]byte, ConnWindowBytes)})
+			done <- err
+		}()
+		time.Sleep(time.Second)
+		for name, r := range map[string]ApplyRequest{"shared": {Attempt: attempt.Attempt{Kind: attempt.Shared}}, "remote": {Datacenter: "dc2"}} {
+			r.Command = make([]byte, 2*MaxMessageBytes)
+			if took := together(t, 1, func() error { _, err := c.Apply(t.Context(), "a", &r); return err }); took > time.Second {
+				t.Errorf("a %s write has waited %v", name, took)
+			}
 		}
 		<-done
-		if synctest.Wait(); most.Load() != 2 || budget.Usage().Bytes != 0 {
-			t.Errorf("%d writes ran at once, and %d bytes are still reserved", most.Load(), budget.Usage().Bytes)
-		}
 	})
 }
 
@@ -133,7 +168,7 @@ func TestIdleTimerOnASharedConnection(t *testing.T) {
 		}
 		return send(Reply{Body: make([]byte, 30_000)})
 	}}
-	farLink(t, 10*time.Millisecond, reads, nil, func(t *testing.T, c *Client, network *memnet.Network) {
+	farLink(t, 10*time.Millisecond, reads, func(t *testing.T, c *Client, network *memnet.Network) {
 		read := func(query string) error {
 			ctx, idle := NewIdleTimer(t.Context(), timeout)
 			return idle.Stop(c.Query(ctx, "a", &QueryRequest{Query: []byte(query), Progress: idle.Restart}, func(Reply) error { return nil }))

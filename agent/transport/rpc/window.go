@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -19,10 +20,25 @@ type writeWindow struct {
 	budget *memory.Budget
 }
 
-func newWriteWindow() *writeWindow {
-	w := new(writeWindow)
-	w.bytes.Store(ConnWindowBytes)
-	w.budget = memory.NewBudget(w.bytes.Load)
+// writeWindows holds a connection's window for each datacenter, so that the outage of one datacenter
+// does not hold up the writes to others.
+type writeWindows struct {
+	mu     sync.Mutex
+	byName map[string]*writeWindow
+}
+
+func (all *writeWindows) of(datacenter string) *writeWindow {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	w := all.byName[datacenter]
+	if w == nil {
+		if all.byName == nil || len(all.byName) >= maxWindows { // clients choose the names
+			all.byName = map[string]*writeWindow{}
+		}
+		w = new(writeWindow)
+		w.bytes.Store(ConnWindowBytes)
+		w.budget, all.byName[datacenter] = memory.NewBudget(w.bytes.Load), w
+	}
 	return w
 }
 
