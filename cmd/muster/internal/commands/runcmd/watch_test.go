@@ -87,7 +87,7 @@ func TestWatchFollowsItsTokenFile(t *testing.T) {
 	write("old")
 	t.Setenv("MUSTER_HTTP_TOKEN_FILE", file)
 	t.Setenv("MUSTER_HTTP_ADDR", stub.URL)
-	get, err := watchGetter(new(cli.Connection))
+	get, err := watchGetter(new(cli.Connection), func(url.Values) string { return "muster-watch" })
 	if err != nil {
 		t.Fatal(err)
 	}
