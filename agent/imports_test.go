@@ -47,7 +47,7 @@ var onlyThere = map[string][]string{
 	"github.com/go-jose/go-jose/v4":            {"catalog/acl/login"},
 	"github.com/golang-jwt/jwt/v5":             {"catalog/acl/login"},
 	"github.com/hashicorp/hcl":                 {"internal/text/syntax"},
-	"github.com/hashicorp/consul/api":          {"api/client", "cmd/muster/internal/render", "cmd/muster/internal/commands/setupcmd", "cmd/muster/internal/commands/aclcmd", "cmd/muster/internal/commands/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/commands/clustercmd", "cmd/muster/internal/commands/kvcmd", "cmd/muster/internal/quorum", "cmd/muster/internal/commands/runcmd", "cmd/muster/internal/commands/setupcmd", "cmd/muster/internal/commands/snapshotcmd", "cmd/muster/internal/commands/storecmd", "cmd/muster/internal/commands/storecmd/importer"},
+	"github.com/hashicorp/consul/api":          {"api/client", "cmd/muster/internal/render", "cmd/muster/internal/commands/aclcmd", "cmd/muster/internal/commands/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/commands/clustercmd", "cmd/muster/internal/commands/kvcmd", "cmd/muster/internal/quorum", "cmd/muster/internal/commands/runcmd", "cmd/muster/internal/commands/setupcmd", "cmd/muster/internal/commands/snapshotcmd", "cmd/muster/internal/commands/storecmd", "cmd/muster/internal/commands/storecmd/importer"},
 	"github.com/prometheus":                    {"agent/process/telemetry"},
 	"github.com/hashicorp/go-metrics":          {"agent/consensus", "agent/gossip", "agent/process/telemetry"},
 	"github.com/rogpeppe/go-internal":          {"cmd/muster/internal/cli"},

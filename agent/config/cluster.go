@@ -137,9 +137,12 @@ func (r *resolver) key(path string) []byte {
 	case err != nil:
 		r.fail(path, " must be a key of 16, 24 or 32 bytes in base64, but is not valid base64")
 		return nil
-	case !slices.Contains(keySizes, len(key)):
+	case !IsGossipKey(key):
 		r.fail(path, " must be a key of 16, 24 or 32 bytes in base64, but has %d bytes", len(key))
 		return nil
 	}
 	return key
 }
+
+// IsGossipKey reports whether key has one of the sizes of a gossip key.
+func IsGossipKey(key []byte) bool { return slices.Contains(keySizes, len(key)) }

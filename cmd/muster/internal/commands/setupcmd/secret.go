@@ -12,8 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hashicorp/memberlist"
-
 	"github.com/muster-sd/muster/agent/certs/issue"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -76,7 +74,7 @@ func (s *joinSecret) certificates() bundle { return parseBundle([]byte(s.Certifi
 // gossipKey returns the decoded key, or nil if the key is invalid.
 func (s *joinSecret) gossipKey() []byte {
 	key, err := base64.StdEncoding.DecodeString(s.GossipKey)
-	if err != nil || memberlist.ValidateKey(key) != nil {
+	if err != nil || !config.IsGossipKey(key) {
 		return nil
 	}
 	return key
