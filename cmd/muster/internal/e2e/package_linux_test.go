@@ -57,7 +57,7 @@ func TestPackageJoin(t *testing.T) {
 	server.must(t, "curl -fsS localhost:8500/ui/; sudo systemctl is-active muster-backup.timer; sudo systemctl start muster-backup")
 	server.must(t, "sudo muster snapshot inspect $(sudo find /var/lib/muster-backup -name '*.snap' -print -quit)")
 	app.run("muster kv put denied value")
-	app.await(t, "sudo grep -c /v1/kv/denied /var/log/muster/audit.log", "1\n")
+	app.await(t, `sudo grep -c "PUT /v1/kv.*denied" /var/log/muster/audit.log`, "1\n")
 	_, later := guideSteps(t, securePage)
 	c.follow(t, later)
 	workstation.awaitNoFindings(t)
