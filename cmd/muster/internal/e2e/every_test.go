@@ -29,8 +29,8 @@ import (
 )
 
 // usable maps each command to arguments with which it succeeds if an agent responds. FOLDER stands
-// for an empty directory, FILE for an existing file, and POLICY for the file of an ACL policy. The
-// word "reads" marks a command that only prints data, and can therefore be repeated. A command that
+// for an empty directory, FILE for an existing file, POLICY for the file of an ACL policy, and TEMPLATE
+// for that of a template. The word "reads" marks a command that only prints data, and can therefore be repeated. A command that
 // prints anything other than data has no -format flag.
 var usable = map[string]string{
 	"acl auth-method create":        "-name=ci -type=jwt -config={}",
@@ -126,6 +126,8 @@ var usable = map[string]string{
 	"services register":             "-name=web",
 	"setup acl":                     "FOLDER",
 	"setup host":                    "-root=FOLDER FOLDER",
+	"setup init":                    "invalid/address", // fails, so it writes no files into the source tree
+	"setup join":                    "-root=FOLDER FILE",
 	"setup add":                     "FOLDER n1",
 	"setup push":                    "FOLDER",
 	"setup recover":                 "FOLDER FILE",
@@ -139,6 +141,7 @@ var usable = map[string]string{
 	"snapshot restore":              "FILE",
 	"snapshot save":                 "FOLDER/state.snap",
 	"status":                        "reads",
+	"template":                      "reads TEMPLATE",
 	"tls bootstrap":                 "-servers=n1 FOLDER/cluster",
 	"tls ca create":                 "-days=0", // fails, so it writes no files into the source tree
 	"tls cert create":               "-server -days=0",
@@ -164,7 +167,7 @@ var usable = map[string]string{
 
 // withoutForm lists the commands that print data but have no -format flag, because their output has
 // a fixed format or is a single human-readable line.
-var withoutForm = map[string]bool{"completion": true, "health": true, "keygen": true, "kv export": true, "watch": true}
+var withoutForm = map[string]bool{"completion": true, "health": true, "keygen": true, "kv export": true, "template": true, "watch": true}
 
 // tried is a command under test, with valid arguments.
 type tried struct {
@@ -202,13 +205,14 @@ func everyCommand(t *testing.T) []tried {
 			t.Fatal(err)
 		}
 		policy := clitest.WriteFile(t, "p.hcl", "{}")
+		template := clitest.WriteFile(t, "t.tmpl", "{{ len services }}\n")
 		empty := filepath.Join(folder, "empty")
 		if err := os.Mkdir(empty, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		one := tried{Command: c, name: name, folder: empty, flags: flag.NewFlagSet("", flag.ContinueOnError)}
 		line, one.reads = strings.CutPrefix(line, "reads")
-		one.args = strings.Fields(strings.NewReplacer("FOLDER", empty, "FILE", file, "POLICY", policy).Replace(line))
+		one.args = strings.Fields(strings.NewReplacer("FOLDER", empty, "FILE", file, "POLICY", policy, "TEMPLATE", template).Replace(line))
 		c.New().Define(one.flags)
 		one.asks = one.flags.Lookup("http-addr") != nil
 		all = append(all, one)
@@ -308,7 +312,7 @@ func TestEveryCommandAtFrozenAgent(t *testing.T) {
 
 // finishing maps the commands that handle an interrupt and clean up to their exit codes. All other
 // commands are terminated by the signal.
-var finishing = map[string]int{"exec": 1, "lock": 1, "monitor": 0, "snapshot agent": 0, "snapshot restore": 1, "snapshot save": 1, "watch": 0}
+var finishing = map[string]int{"exec": 1, "lock": 1, "monitor": 0, "snapshot agent": 0, "snapshot restore": 1, "snapshot save": 1, "template": 1, "watch": 0}
 
 // Each command can be interrupted while it waits for an agent that does not answer.
 func TestE2EEveryCommandInterrupted(t *testing.T) {

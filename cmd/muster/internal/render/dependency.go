@@ -91,7 +91,7 @@ func (s *dependencies) get(ctx context.Context, q query) (*result, error) {
 	d := s.all[q]
 	if d == nil {
 		d = &dependency{follower: watch.Follower{Get: s.agent.Get, Query: s.watchQuery(q)}}
-		first, cancel := context.WithTimeoutCause(ctx, s.agent.Timeout, fmt.Errorf("the agent did not respond within %v", s.agent.Timeout))
+		first, cancel := context.WithTimeoutCause(ctx, s.agent.Timeout, s.agent.ErrTimeout)
 		defer cancel()
 		var err error
 		if d.latest, err = d.fetch(first, 0, nil); err != nil {

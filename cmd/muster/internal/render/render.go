@@ -35,8 +35,9 @@ type Agent struct {
 	Datacenter string
 	// StaleKeys lets any server answer the queries of keys. Services are always read that way.
 	StaleKeys bool
-	// Timeout limits a request that does not block.
-	Timeout time.Duration
+	// Timeout limits a request that does not block, which then fails with ErrTimeout.
+	Timeout    time.Duration
+	ErrTimeout error
 	// Tokenless reports whether the requests have no token, although ACLs deny by default.
 	Tokenless func() bool
 }

@@ -132,6 +132,7 @@ func (r *templateRunner) agent(rest []string) (render.Agent, error) {
 	}
 	var err error
 	if agent.Timeout, err = r.connection.Timeout(); err == nil {
+		agent.ErrTimeout = cli.IdleError(agent.Timeout)
 		agent.Get, err = watchGetter(&r.connection, program)
 	}
 	return agent, err
