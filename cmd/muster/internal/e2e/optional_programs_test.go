@@ -20,7 +20,7 @@ var dependsOnCurl = map[string][]string{
 	"checks.md":           {"dig @127.0.0.1 -p 8600 worker."},
 	"datacenters.md":      {"dig "},
 	"deployments.md":      {"bin/muster drain ", "bin/muster undrain ", "bin/muster consumers "},
-	"getting-started.md":  {"dig ", "bin/muster traffic ", "bin/muster why ", "bin/muster status"},
+	"getting-started.md":  {"dig ", "bin/muster traffic ", "bin/muster template ", "bin/muster why ", "bin/muster status"},
 	"kv.md":               {"bin/muster kv get -keys ", "bin/muster kv get -recurse ", "bin/muster kv get app/db/port", "bin/muster kv get app/color"},
 	"prepared-queries.md": {"dig "},
 	"services.md":         {"dig @127.0.0.1 -p 8600 v2."},
