@@ -21,8 +21,8 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 		c.TLS = p.reload.running.Load().TLS
 		provesKey, oldMembers := g.keyGate.Primary() != nil, []string(nil)
 		if provesKey && c.Server {
-			old := g.keyGate.OldMembers()
-			oldMembers = slices.Concat(old.Servers, old.Clients, old.Remote)
+			unproven := g.keyGate.UnprovenMembers()
+			oldMembers = slices.Concat(unproven.Servers, unproven.Clients, unproven.Remote)
 			oldMembers = oldMembers[:min(len(oldMembers), doctor.MaxOldMembers)]
 		}
 		r := doctor.Report{

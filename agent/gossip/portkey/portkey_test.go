@@ -84,7 +84,7 @@ func TestWhichMembersKeepThePortOpen(t *testing.T) {
 			pool.members, pool.remote = nil, pool.members
 		}
 		p := pool.gate().currentPolicy()
-		if got := fmt.Sprint(p.OldServers, p.OldClients, p.OldDatacenters); got != c.want {
+		if got := fmt.Sprint(p.UnprovenServers, p.UnprovenClients, p.UnprovenDatacenters); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}
@@ -117,7 +117,7 @@ func TestPolicyFollowsTheMembers(t *testing.T) {
 		}
 		pool.members = []gossip.Member{member("a", gossip.RoleClient, gossip.Alive, false)}
 		time.Sleep(policyAge)
-		if !g.currentPolicy().OldClients {
+		if !g.currentPolicy().UnprovenClients {
 			t.Error("an old agent that has joined is not admitted")
 		}
 	})

@@ -39,9 +39,10 @@ type KeyPolicy struct {
 	// Keys are the installed keys. Removed are keys that no longer admit a new connection, but whose
 	// open connections may stay while their agents reconnect.
 	Keys, Removed [][]byte
-	// OldServers, OldClients and OldDatacenters report whether gossip lists such a member that does
-	// not prove the key. Only then do callers without a proof get the privileges of such a member.
-	OldServers, OldClients, OldDatacenters bool
+	// UnprovenServers, UnprovenClients and UnprovenDatacenters report whether gossip lists such a
+	// member that does not prove the key, as while a cluster turns gossip encryption on. Only then
+	// do callers without a proof get the privileges of such a member.
+	UnprovenServers, UnprovenClients, UnprovenDatacenters bool
 }
 
 // admission is what a [KeyPolicy] allows a caller to be.
@@ -63,12 +64,12 @@ func (p *KeyPolicy) admit(protocol byte, key []byte) admission {
 		return admittedFully
 	case key != nil:
 	case protocol == protocolRemote:
-		if p.OldDatacenters {
+		if p.UnprovenDatacenters {
 			return admittedAsClient
 		}
-	case p.OldServers:
+	case p.UnprovenServers:
 		return admittedFully
-	case p.OldClients && protocol != ProtocolRaft:
+	case p.UnprovenClients && protocol != ProtocolRaft:
 		return admittedAsClient
 	}
 	return notAdmitted

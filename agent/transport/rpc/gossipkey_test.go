@@ -72,14 +72,14 @@ func TestKeyPolicyDecidesPrivileges(t *testing.T) {
 		"the primary key":                     {policy: &KeyPolicy{Keys: keys}, key: newKey, want: "server"},
 		"another installed key":               {policy: &KeyPolicy{Keys: keys}, key: oldKey, want: "server"},
 		"a removed key":                       {policy: &KeyPolicy{Keys: keys[:1], Removed: keys[1:]}, key: oldKey, want: "stranger"},
-		"a wrong key during an upgrade":       {policy: &KeyPolicy{Keys: keys, OldServers: true}, key: wrongKey, want: "stranger"},
+		"a wrong key during an upgrade":       {policy: &KeyPolicy{Keys: keys, UnprovenServers: true}, key: wrongKey, want: "stranger"},
 		"no proof":                            {policy: &KeyPolicy{Keys: keys}, want: "stranger"},
-		"no proof, and an old server":         {policy: &KeyPolicy{Keys: keys, OldServers: true}, want: "server"},
-		"no proof, and an old client":         {policy: &KeyPolicy{Keys: keys, OldClients: true}, want: "client"},
-		"no proof, and an old datacenter":     {policy: &KeyPolicy{Keys: keys, OldDatacenters: true}, want: "stranger"},
+		"no proof, and an old server":         {policy: &KeyPolicy{Keys: keys, UnprovenServers: true}, want: "server"},
+		"no proof, and an old client":         {policy: &KeyPolicy{Keys: keys, UnprovenClients: true}, want: "client"},
+		"no proof, and an old datacenter":     {policy: &KeyPolicy{Keys: keys, UnprovenDatacenters: true}, want: "stranger"},
 		"another datacenter":                  {policy: &KeyPolicy{Keys: keys}, key: newKey, remote: true, want: "client"},
-		"an old datacenter":                   {policy: &KeyPolicy{Keys: keys, OldDatacenters: true}, remote: true, want: "client"},
-		"a datacenter that ought to prove it": {policy: &KeyPolicy{Keys: keys, OldServers: true, OldClients: true}, remote: true, want: "stranger"},
+		"an old datacenter":                   {policy: &KeyPolicy{Keys: keys, UnprovenDatacenters: true}, remote: true, want: "client"},
+		"a datacenter that ought to prove it": {policy: &KeyPolicy{Keys: keys, UnprovenServers: true, UnprovenClients: true}, remote: true, want: "stranger"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n, _ := startSecured(t, Security{Key: c.policy})
@@ -164,12 +164,12 @@ func TestKeyPolicyAppliesToOpenConnections(t *testing.T) {
 	}{
 		"its key is installed":      {key: oldKey, next: KeyPolicy{Keys: [][]byte{newKey, oldKey}}},
 		"its key was just removed":  {key: oldKey, next: KeyPolicy{Keys: [][]byte{newKey}, Removed: [][]byte{oldKey}}},
-		"its key is gone":           {key: oldKey, next: KeyPolicy{Keys: [][]byte{newKey}, OldServers: true}, closes: true},
-		"an old server remains":     {next: KeyPolicy{Keys: [][]byte{newKey}, OldServers: true}},
-		"only old clients remain":   {next: KeyPolicy{Keys: [][]byte{newKey}, OldClients: true}, closes: true},
+		"its key is gone":           {key: oldKey, next: KeyPolicy{Keys: [][]byte{newKey}, UnprovenServers: true}, closes: true},
+		"an old server remains":     {next: KeyPolicy{Keys: [][]byte{newKey}, UnprovenServers: true}},
+		"only old clients remain":   {next: KeyPolicy{Keys: [][]byte{newKey}, UnprovenClients: true}, closes: true},
 		"all members prove the key": {next: KeyPolicy{Keys: [][]byte{newKey}}, closes: true},
 	} {
-		before, after := Security{Key: &KeyPolicy{Keys: [][]byte{oldKey}, OldServers: true}}, Security{Key: &c.next}
+		before, after := Security{Key: &KeyPolicy{Keys: [][]byte{oldKey}, UnprovenServers: true}}, Security{Key: &c.next}
 		peer := caller{protocol: ProtocolCalls, key: c.key, admission: before.Key.admit(ProtocolCalls, c.key), isServer: true}
 		if err := after.recheck(peer); (err != nil) != c.closes {
 			t.Errorf("%s: %v", name, err)
@@ -251,7 +251,7 @@ func TestPeerThatBecomesAServerMustReconnect(t *testing.T) {
 }
 
 func TestTunnelToASecuredPortNeedsACredential(t *testing.T) {
-	n, _ := startSecured(t, Security{Key: &KeyPolicy{Keys: [][]byte{newKey}, OldClients: true}})
+	n, _ := startSecured(t, Security{Key: &KeyPolicy{Keys: [][]byte{newKey}, UnprovenClients: true}})
 	n.mux.etcd.served.Store(true)
 	for _, c := range []struct {
 		key                      []byte
@@ -271,7 +271,7 @@ func TestTunnelToASecuredPortNeedsACredential(t *testing.T) {
 }
 
 func TestProofWithoutTLSIsRefused(t *testing.T) {
-	n, _ := startSecured(t, Security{Key: &KeyPolicy{Keys: [][]byte{newKey}, OldServers: true}})
+	n, _ := startSecured(t, Security{Key: &KeyPolicy{Keys: [][]byte{newKey}, UnprovenServers: true}})
 	conn, err := net.Dial("tcp", n.address())
 	if err != nil {
 		t.Fatal(err)

@@ -77,7 +77,7 @@ func TestRenewal(t *testing.T) {
 		"no response":            {key: newKey, down: true, retriesTheRelay: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRenewalRig(t, Security{Key: &KeyPolicy{Keys: [][]byte{newKey, oldKey}, OldClients: true}})
+			r := newRenewalRig(t, Security{Key: &KeyPolicy{Keys: [][]byte{newKey, oldKey}, UnprovenClients: true}})
 			raft, relayed, other := r.open(t, ProtocolRaft), r.open(t, ProtocolEtcd), r.open(t, ProtocolEtcd)
 			r.key.Store(&c.key)
 			r.down.Store(c.down)
