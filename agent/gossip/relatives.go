@@ -22,9 +22,9 @@ type ForeignServer struct {
 	// Successor is true if the server's cluster supersedes this agent's cluster; see
 	// [Member.Succeeds].
 	Successor bool
-	// Verdict is a sentence for operators that compares the numbers of client agents in the two
+	// Comparison is a sentence for operators that compares the numbers of client agents in the two
 	// clusters.
-	Verdict string
+	Comparison string `json:"Verdict"`
 	// ID is the server's node ID, and ServerAddress is the address of its RPC port.
 	ID, ServerAddress string
 	// Recovered is when the server's cluster was recovered; see [Member.Recovered].
@@ -33,14 +33,14 @@ type ForeignServer struct {
 	Unrelated bool
 }
 
-// verdict returns the text of [ForeignServer.Verdict], given the names of two servers and the number of
+// compareClients returns the text of [ForeignServer.Comparison], given the names of two servers and the number of
 // client agents in each server's cluster.
-func verdict(one string, ofOne int, other string, ofOther int) string {
+func compareClients(one string, ofOne int, other string, ofOther int) string {
 	switch {
 	case ofOne == 0 && ofOther > 0:
 		return fmt.Sprintf("server %s stands apart: its cluster has no client agents, and that of %s has %d", one, other, ofOther)
 	case ofOther == 0 && ofOne > 0:
-		return verdict(other, ofOther, one, ofOne)
+		return compareClients(other, ofOther, one, ofOne)
 	}
 	return fmt.Sprintf("find out which cluster your clients use: that of %s has %d client agents, and that of %s has %d", one, ofOne, other, ofOther)
 }
@@ -76,8 +76,8 @@ func (f *foreignClusters) noteServers(servers []candidate, clients map[string]in
 		tags := c.meta.tags
 		r := ForeignServer{
 			Name: c.name, ID: tags["id"], Cluster: tags[ClusterTag], Address: c.at, ServerAddress: serverAddress(c.at, tags), Seen: time.Now(),
-			Verdict:   verdict(c.name, clients[tags[ClusterTag]], ours.name, own),
-			Unrelated: !related(ours.meta.tags, tags), Successor: succeeds(tags, ours.meta.tags), Recovered: recoveredAt(tags),
+			Comparison: compareClients(c.name, clients[tags[ClusterTag]], ours.name, own),
+			Unrelated:  !related(ours.meta.tags, tags), Successor: succeeds(tags, ours.meta.tags), Recovered: recoveredAt(tags),
 		}
 		old, known := f.relatives[c.at]
 		if !known && len(f.relatives) >= maxRelatives && !r.Unrelated {
@@ -86,8 +86,8 @@ func (f *foreignClusters) noteServers(servers []candidate, clients map[string]in
 		if !known && len(f.relatives) >= maxRelatives {
 			continue
 		}
-		if old.Verdict != r.Verdict && !r.Unrelated && !f.willFollow(c) {
-			f.logger.Warn("a recovery has left two clusters, which cannot be merged", "member", r.Name, "address", r.Address, "reason", r.Verdict,
+		if old.Comparison != r.Comparison && !r.Unrelated && !f.willFollow(c) {
+			f.logger.Warn("a recovery has left two clusters, which cannot be merged", "member", r.Name, "address", r.Address, "reason", r.Comparison,
 				"fix", "if neither stops by itself, see docs/operations/recovery.md#two-clusters", incident.Probed.Attr())
 		}
 		f.relatives[c.at] = r

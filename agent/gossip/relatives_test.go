@@ -26,9 +26,9 @@ func TestRelatedClusters(t *testing.T) {
 	}
 }
 
-func TestVerdictNamesOnlyAServerWithoutClients(t *testing.T) {
+func TestComparisonNamesOnlyAServerWithoutClients(t *testing.T) {
 	for clients, want := range map[[2]int]string{{0, 2}: "server a stands", {2, 0}: "server b stands", {0, 0}: "find out", {1, 9}: "find out"} {
-		if got := verdict("a", clients[0], "b", clients[1]); !strings.HasPrefix(got, want) {
+		if got := compareClients("a", clients[0], "b", clients[1]); !strings.HasPrefix(got, want) {
 			t.Errorf("%v: got %q, want %q", clients, got, want)
 		}
 	}

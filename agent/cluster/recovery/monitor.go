@@ -265,11 +265,11 @@ func (m *Monitor) livePeers() []string {
 	return liveOthers(m.Pool.Servers(), self.ID, func(s gossip.Member) bool { return s.Tags[gossip.ClusterTag] == self.Tags[gossip.ClusterTag] })
 }
 
-// verdict says whether a recovered cluster has replaced this server's cluster.
-type verdict int
+// finding says whether a recovered cluster has replaced this server's cluster.
+type finding int
 
 const (
-	undecided   verdict = iota // this round has shown nothing
+	undecided   finding = iota // this round has shown nothing
 	harmless                   // this cluster had a leader when the recovery began
 	superseding                // the recovery has replaced this cluster
 )
@@ -282,7 +282,7 @@ const (
 //
 // The time in the ID is rounded up to a whole second. If the outage ended within that second, only
 // an age from the monotonic clock is exact enough to decide.
-func (m *Monitor) judge(ctx context.Context, r gossip.ForeignServer, a *relativeTimes) (_ verdict, began time.Time) {
+func (m *Monitor) judge(ctx context.Context, r gossip.ForeignServer, a *relativeTimes) (_ finding, began time.Time) {
 	if !r.Successor || time.Since(a.asked) < recheckInterval || !slices.Concat(m.outages()).mayContain(r.Recovered) {
 		return undecided, began
 	}

@@ -54,7 +54,7 @@ func (r *refusals) stop() bool {
 }
 
 // RefusalError is the error of a request that the agent does not send, because it refuses a server.
-type RefusalError struct{ Refusal }
+type RefusalError struct{ ServerRefusal }
 
 // Error begins with the words that clients know from an agent without servers.
 func (e *RefusalError) Error() string {
@@ -66,11 +66,11 @@ func (e *RefusalError) Unwrap() error { return &mvcc.Error{Code: mvcc.NoLeader, 
 
 // Refusal describes why the agent uses no server, if it waits for its former servers while it refuses
 // a server that works.
-func (w *Witness) Refusal() (out Refusal, ok bool) {
+func (w *Witness) Refusal() (out ServerRefusal, ok bool) {
 	w.mu.Lock()
 	for server, r := range w.refusals.servers {
 		if !r.silent && !w.refusals.began.IsZero() && (!ok || server.Gossip.Compare(out.Server) < 0) {
-			out, ok = Refusal{Server: server.Gossip, Reason: r.reason, Remaining: w.refusals.remaining()}, true
+			out, ok = ServerRefusal{Server: server.Gossip, Reason: r.reason, Remaining: w.refusals.remaining()}, true
 		}
 	}
 	w.mu.Unlock()
@@ -104,7 +104,7 @@ func (w *Witness) refuse(server Server, reason Reason) error {
 		signal(w.saveSoon)
 		signal(w.askSoon)
 	}
-	refusal, former := Refusal{self.AddrPort(), server.Gossip, reason, all.remaining()}, w.memory.Voters
+	refusal, former := ServerRefusal{self.AddrPort(), server.Gossip, reason, all.remaining()}, w.memory.Voters
 	if refusal.Remaining == 0 {
 		w.mu.Unlock()
 		return nil
@@ -178,7 +178,7 @@ func (w *Witness) askAgain(ctx context.Context, server Server, pause time.Durati
 	w.mu.Lock()
 	before := w.refusals.servers[server]
 	if before != nil {
-		request.Refusal, request.Repeat = Refusal{self.AddrPort(), server.Gossip, before.reason, w.refusals.remaining()}, pause
+		request.Refusal, request.Repeat = ServerRefusal{self.AddrPort(), server.Gossip, before.reason, w.refusals.remaining()}, pause
 	}
 	w.mu.Unlock()
 	if before == nil {
@@ -199,5 +199,7 @@ func (w *Witness) askAgain(ctx context.Context, server Server, pause time.Durati
 }
 
 func (w *Witness) outside(id, address string) callFunc {
-	return func(ctx context.Context, query []byte) ([]byte, error) { return w.CallOutside(ctx, id, address, query) }
+	return func(ctx context.Context, query []byte) ([]byte, error) {
+		return w.CallOutside(ctx, id, address, query)
+	}
 }

@@ -12,7 +12,7 @@ import (
 // Refuser is a client agent that refuses this server.
 type Refuser struct {
 	Name string
-	Refusal
+	ServerRefusal
 }
 
 // refusers holds the refusals that client agents have reported to a server, by the agent's name.
@@ -22,7 +22,7 @@ type refusers struct {
 }
 
 type reported struct {
-	Refusal
+	ServerRefusal
 	at, expires time.Time
 }
 
@@ -53,7 +53,7 @@ func (s *Responder) Refusers() (out []Refuser) {
 	maps.DeleteFunc(l.byName, func(_ string, r reported) bool { return time.Now().After(r.expires) })
 	for name, r := range l.byName {
 		r.Remaining = max(min(r.Remaining, maxRefusal)-time.Since(r.at), 0)
-		out = append(out, Refuser{name, r.Refusal})
+		out = append(out, Refuser{name, r.ServerRefusal})
 	}
 	slices.SortFunc(out, func(a, b Refuser) int {
 		return cmp.Or(cmp.Compare(b.Remaining, a.Remaining), cmp.Compare(a.Name, b.Name))

@@ -155,7 +155,7 @@ func TestRefusers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(1, ownCluster, 1)
 		report := func(name string, reason Reason, remaining time.Duration) {
-			_, _ = s.ask(t, Request{Agent: name, Refusal: Refusal{Reason: reason, Remaining: remaining}, Repeat: time.Hour})
+			_, _ = s.ask(t, Request{Agent: name, Refusal: ServerRefusal{Reason: reason, Remaining: remaining}, Repeat: time.Hour})
 		}
 		report("a", Rehearsal, time.Minute)
 		report("b", "<script>", time.Hour)

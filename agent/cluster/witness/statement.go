@@ -25,7 +25,7 @@ type Request struct {
 	Position consensus.Position `json:",omitzero"`
 	// Refusal is set if the agent currently refuses the server. The agent repeats the request
 	// after the time Repeat.
-	Refusal Refusal       `json:",omitzero"`
+	Refusal ServerRefusal `json:",omitzero"`
 	Repeat  time.Duration `json:",omitempty"`
 	// Relayed is set if a follower has passed the request on to its leader.
 	Relayed bool `json:",omitempty"`
@@ -89,8 +89,8 @@ func (r Reason) clause() string {
 	return "the server lacks the data of the agent's cluster" // the reason comes from a later release
 }
 
-// Refusal describes a client agent's decision not to use a server.
-type Refusal struct {
+// ServerRefusal describes a client agent's decision not to use a server.
+type ServerRefusal struct {
 	// Agent and Server are the gossip addresses of the client agent and of the refused server.
 	Agent, Server netip.AddrPort
 	Reason        Reason
@@ -100,17 +100,17 @@ type Refusal struct {
 
 // Explanation gives the reason and the remaining time, as a text that can follow "refuses the
 // server". It has no final period.
-func (r Refusal) Explanation() string {
+func (r ServerRefusal) Explanation() string {
 	return fmt.Sprintf("for another %v, because %s", r.Remaining.Round(time.Second), r.Reason.clause())
 }
 
 // Command returns the command that ends the refusal. An operator must run it on the refused server.
-func (r Refusal) Command() string {
+func (r ServerRefusal) Command() string {
 	// Rebuild the address without a zone, which may contain any text.
 	return fmt.Sprint("muster join ", netip.AddrPortFrom(r.Agent.Addr().WithZone(""), r.Agent.Port()))
 }
 
 // Advice says how to end the refusal, in sentences without a final period.
-func (r Refusal) Advice() string {
+func (r ServerRefusal) Advice() string {
 	return fmt.Sprintf("Start the agent's former servers. If they are gone for good, run %q on the server at %s", r.Command(), r.Server.Addr().WithZone(""))
 }

@@ -27,7 +27,7 @@ type Refusal struct {
 // disaster recovery.
 func refusalsOf(relatives []gossip.ForeignServer) (out []Refusal) {
 	for _, r := range relatives {
-		out = append(out, Refusal{Address: r.Address.String(), Member: r.Name, Reason: shorten(r.Verdict), Age: time.Since(r.Seen), Kind: incident.OtherHistory})
+		out = append(out, Refusal{Address: r.Address.String(), Member: r.Name, Reason: shorten(r.Comparison), Age: time.Since(r.Seen), Kind: incident.OtherHistory})
 	}
 	return out
 }

@@ -15,7 +15,7 @@ import (
 
 // examineRefusing returns the diagnosis of a client agent that refuses the servers. Any caller may
 // see the refusal, because the error of every request names it too.
-func (d *Doctor) examineRefusing(ctx context.Context, f *findings, token string, r witness.Refusal) apitype.Diagnosis {
+func (d *Doctor) examineRefusing(ctx context.Context, f *findings, token string, r witness.ServerRefusal) apitype.Diagnosis {
 	if caller, err := d.caller(ctx, token); err == nil {
 		f.caller, f.examiner = caller, d.Node
 		d.checkOwn(ctx, f)
@@ -43,13 +43,13 @@ type refusingAgents struct {
 type RefusedBy struct {
 	Names []string
 	// First is the refusal of the first agent in Names.
-	First witness.Refusal
+	First witness.ServerRefusal
 }
 
 // ReportRefusers converts a server's list of refusing agents for its report.
 func ReportRefusers(agents []witness.Refuser) (out RefusedBy) {
 	for _, agent := range agents {
-		out.Names, out.First = append(out.Names, agent.Name), agents[0].Refusal
+		out.Names, out.First = append(out.Names, agent.Name), agents[0].ServerRefusal
 	}
 	return out
 }
@@ -70,7 +70,7 @@ func (s results) refusersOf(m gossip.Member) (agents []witness.Refuser) {
 		// A server lists an agent for a while after the end of its refusal. An agent that still
 		// refuses the servers cannot deliver a report.
 		if _, hasReported := s.reports[name]; !hasReported {
-			agents = append(agents, witness.Refuser{Name: name, Refusal: refusal})
+			agents = append(agents, witness.Refuser{Name: name, ServerRefusal: refusal})
 		}
 		refusal.Agent = netip.AddrPort{}
 	}

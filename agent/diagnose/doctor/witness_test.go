@@ -15,7 +15,7 @@ import (
 )
 
 func TestRefusalReplacesItsEffects(t *testing.T) {
-	refusers := refusingAgents{"s1", []witness.Refuser{{Name: "app", Refusal: witness.Refusal{
+	refusers := refusingAgents{"s1", []witness.Refuser{{Name: "app", ServerRefusal: witness.ServerRefusal{
 		Agent: netip.MustParseAddrPort("[fe80::1%;reboot]:8301"), Reason: witness.Rehearsal, Remaining: time.Minute,
 	}}}}
 	f := &findings{examiner: "s1"}
@@ -41,7 +41,7 @@ func TestServersShareRefusingAgents(t *testing.T) {
 	named := func(names ...string) (agents []witness.Refuser) {
 		for _, name := range names {
 			address := netip.AddrPortFrom(netip.MustParseAddr("10.0.0.1"), uint16(name[0]))
-			agents = append(agents, witness.Refuser{Name: name, Refusal: witness.Refusal{Agent: address}})
+			agents = append(agents, witness.Refuser{Name: name, ServerRefusal: witness.ServerRefusal{Agent: address}})
 		}
 		return agents
 	}
