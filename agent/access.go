@@ -5,14 +5,12 @@ import (
 	"log/slog"
 	"path/filepath"
 	"time"
-	"uuid"
 
 	"github.com/muster-sd/muster/agent/auth/access"
 	"github.com/muster-sd/muster/agent/auth/enforce"
 	"github.com/muster-sd/muster/agent/auth/issuers"
 	"github.com/muster-sd/muster/agent/auth/secondary"
 	"github.com/muster-sd/muster/agent/auth/tokens"
-	"github.com/muster-sd/muster/agent/cluster/leader"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/process/datadir"
@@ -127,21 +125,6 @@ func (a *accessControl) forDNS(s *store.Store) dnsLookup {
 		return dnsLookup{s, func() string { return "" }}
 	}
 	return dnsLookup{s, a.tokens.DNS}
-}
-
-// forLeader returns the configuration of the leader's ACL task, or nil if ACLs are disabled.
-// running returns the current configuration.
-func (a *accessControl) forLeader(running func() *config.Config) *leader.Access {
-	if a.rights == nil {
-		return nil
-	}
-	return &leader.Access{
-		Management: func() string { return running().ACL.InitialManagement },
-		Agents:     func() map[string]string { return running().ACL.InitialAgents },
-		Join:       func() string { return running().ACL.InitialJoin },
-		Datacenter: a.config.Datacenter,
-		NewID:      func() string { return uuid.NewV4().String() },
-	}
 }
 
 // dnsLookup is the DNS server's access to the catalog. It serves reads from the agent's memory

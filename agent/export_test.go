@@ -50,7 +50,9 @@ func (a *Agent) Store() *store.Store { return a.store }
 func (a *Agent) SetToken(kind, secret string) error { return a.access.tokens.Set(kind, secret) }
 
 // ApplyOwn executes a command as a leader task does, without ACLs or rate limits.
-func (a *Agent) ApplyOwn(ctx context.Context, cmd any) error { return a.leadership.apply(ctx, cmd) }
+func (a *Agent) ApplyOwn(ctx context.Context, cmd any) error {
+	return a.leadership.deps.Apply(ctx, cmd)
+}
 
 // Silence returns, on the leader, the time since each other server last responded. The time is
 // negative for a server that has not responded in this term.
@@ -123,19 +125,19 @@ func (a *Agent) Corrupt() error {
 
 // ProposeCheck makes the other servers compare their state hash with this server's.
 func (a *Agent) ProposeCheck(ctx context.Context) error {
-	return a.leadership.apply(ctx, a.machine.Check())
+	return a.leadership.deps.Apply(ctx, a.machine.Check())
 }
 
 // ProposeCheckOf has the leader a make all servers compare their state with that of other.
 func (a *Agent) ProposeCheckOf(ctx context.Context, other *Agent) error {
-	return a.leadership.apply(ctx, other.machine.Check())
+	return a.leadership.deps.Apply(ctx, other.machine.Check())
 }
 
 // ProposeOther makes all servers compare their state with a hash that none of them has.
 func (a *Agent) ProposeOther(ctx context.Context) error {
 	check := a.machine.Check()
 	check.Hash.Lo++
-	return a.leadership.apply(ctx, check)
+	return a.leadership.deps.Apply(ctx, check)
 }
 
 // Differs reports whether this server knows that its state differs from the cluster's.

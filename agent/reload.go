@@ -41,6 +41,12 @@ type reloader struct {
 	reloading  sync.Mutex // held while a configuration is read and applied
 }
 
+// InitialSecrets implements leader.Settings.
+func (r *reloader) InitialSecrets() (management, join string, agents map[string]string) {
+	c := &r.running.Load().ACL
+	return c.InitialManagement, c.InitialJoin, c.InitialAgents
+}
+
 // errWaiting is returned for a reload while the server waits to begin a recovery, because most of
 // its components do not exist yet.
 var errWaiting = errors.New("this server has not begun its recovery; restart it to change its configuration")

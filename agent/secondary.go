@@ -22,14 +22,13 @@ func connectToPrimary(p *process, access *accessControl, router *remote.Router, 
 	cfg := &secondary.Config{
 		Scope: rights.Scope, Primary: c.PrimaryDatacenter, Token: access.tokens.Replication,
 		ReplicateTokens: c.ACL.ReplicateTokens, DownPolicy: c.ACL.DownPolicy, TokenTTL: c.ACL.TokenTTL,
-		Remote: router, Local: local, Enforcer: rights, View: local.Machine.View, Propose: l.apply,
+		Remote: router, Local: local, Enforcer: rights, View: local.Machine.View, Propose: l.deps.Apply,
 		Caches: p.caches, Now: p.network.now, Logger: p.componentLogger("acl.replication"),
 	}
 	replicator, resolver := secondary.NewReplicator(cfg), secondary.NewResolver(p.cleanups.context("ACL resolver"), cfg)
 	rights.Primary = resolver
 	local.Secondary = &secondary.Router{Config: cfg, Replicator: replicator, Resolver: resolver}
-	tasks := l.deps.Access
-	tasks.Replicate, tasks.Independent = replicator.Run, secondary.Independent
+	l.deps.Access.Replicator = replicator
 	access.replicator, access.secrets = replicator, &secondary.Secrets{Config: cfg}
 }
 

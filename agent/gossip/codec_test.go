@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"bytes"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"reflect"
@@ -230,7 +231,7 @@ func FuzzExchange(f *testing.F) {
 
 // newTestPool returns a pool without a network.
 func newTestPool() *Pool {
-	p, err := newPool(Config{Self: Member{Name: "self", ID: nodeID(0)}, Datacenter: "dc1"})
+	p, err := newPool(Config{Self: Member{Name: "self", ID: nodeID(0)}, Datacenter: "dc1", Logger: slog.New(slog.DiscardHandler), Event: func(byte, uint64, []byte) {}})
 	if err != nil {
 		panic(err)
 	}

@@ -109,9 +109,7 @@ func (e *events) deliver() {
 	for {
 		select {
 		case m := <-e.waiting:
-			if e.handler != nil {
-				e.handler(m.event, m.time, m.payload)
-			}
+			e.handler(m.event, m.time, m.payload)
 		case <-e.tasks.ctx.Done():
 			return
 		}

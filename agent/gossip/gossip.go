@@ -123,12 +123,8 @@ type Config struct {
 	// Filter lets tests delay or drop network traffic. It may be nil.
 	Filter Filter
 	// Event is called once for each event that a member broadcasts, including this member's own
-	// events. Calls are sequential, and clock is the event's Lamport time. If Event is nil, events
-	// are discarded.
-	Event func(kind byte, clock uint64, payload []byte)
-	// Lookup resolves a host name. If it is nil, the system's resolver is used.
-	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
-	// Logger receives the pool's log messages. It may be nil.
+	// events. Calls are sequential, and clock is the event's Lamport time.
+	Event  func(kind byte, clock uint64, payload []byte)
 	Logger *slog.Logger
 
 	wan bool // set by OpenWAN

@@ -19,7 +19,6 @@ import (
 type joiner struct {
 	*common
 	foreign *foreignClusters
-	lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
 
 	// rejection is set during an exchange of member lists if this agent's name is still reserved
 	// for a failed node. joinOne returns the error, and clears the field.
@@ -196,7 +195,7 @@ func (j *joiner) expand(ctx context.Context, address string) ([]netip.AddrPort, 
 	if addr, err := netip.ParseAddr(host); err == nil {
 		return []netip.AddrPort{netip.AddrPortFrom(addr.Unmap().WithZone(""), port)}, nil
 	}
-	addrs, err := j.lookup(ctx, host)
+	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
 		return nil, incident.Unresolved.Mark(fmt.Errorf("cannot resolve %q: %w", host, err))
 	}

@@ -3,6 +3,7 @@ package gossip
 import (
 	"bytes"
 	"context"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -185,7 +186,7 @@ func TestDamagedKeyFile(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := Open(Config{Self: Member{Name: "x", ID: "y"}, Datacenter: "dc1", Bind: ownAddress(), KeyringPath: path})
+		_, err := Open(Config{Self: Member{Name: "x", ID: "y"}, Datacenter: "dc1", Bind: ownAddress(), KeyringPath: path, Logger: slog.New(slog.DiscardHandler)})
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "c2VjcmV0") {
 			t.Errorf("%s: %v", text, err)
 		}

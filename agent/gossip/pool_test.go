@@ -93,6 +93,7 @@ func open(t testing.TB, i int, change ...func(*Config)) *node {
 		Datacenter: "dc1",
 		Timing:     quick(),
 		Logger:     slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		Event:      func(byte, uint64, []byte) {},
 	}
 	if _, ok := t.(*memoryTest); ok {
 		cfg.Bind = nextAddress()

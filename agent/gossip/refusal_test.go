@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"log/slog"
 	"net/netip"
 	"strings"
 	"testing"
@@ -135,6 +136,7 @@ func TestAllowedNetworks(t *testing.T) {
 	if _, err := Open(Config{
 		Self: Member{Name: "x", ID: "y"}, Bind: netip.MustParseAddrPort("127.0.0.1:0"), Datacenter: "dc1",
 		Allowed: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
+		Logger:  slog.New(slog.DiscardHandler),
 	}); err == nil || !strings.Contains(err.Error(), "127.0.0.1") {
 		t.Errorf("a member outside of its own networks gives %v", err)
 	}
@@ -167,7 +169,7 @@ func TestEncryption(t *testing.T) {
 			a.end()
 			b.end()
 		}
-		if _, err := Open(Config{Self: Member{Name: "x", ID: "y"}, Bind: netip.MustParseAddrPort("127.0.0.1:0"), Key: []byte("short")}); err == nil {
+		if _, err := Open(Config{Self: Member{Name: "x", ID: "y"}, Bind: netip.MustParseAddrPort("127.0.0.1:0"), Key: []byte("short"), Logger: slog.New(slog.DiscardHandler)}); err == nil {
 			t.Error("a key of 5 bytes is taken")
 		}
 	})

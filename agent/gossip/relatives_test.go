@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"strings"
 	"testing"
@@ -75,7 +76,7 @@ func TestClientNeverReturnsToAnEarlierHistory(t *testing.T) {
 
 func TestFormerTagDropsNoClientOfARecoveredCluster(t *testing.T) {
 	for tag, stays := range map[string]bool{"a": true, "x": false} {
-		p, err := Open(Config{Self: Member{Name: "s", ID: "s", Tags: lineage("b<a")}, Datacenter: "dc1", Bind: netip.MustParseAddrPort("127.0.0.1:0")})
+		p, err := Open(Config{Self: Member{Name: "s", ID: "s", Tags: lineage("b<a")}, Datacenter: "dc1", Bind: netip.MustParseAddrPort("127.0.0.1:0"), Logger: slog.New(slog.DiscardHandler), Event: func(byte, uint64, []byte) {}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -182,6 +182,7 @@ func TestPoolThatNeverRanLeavesItsFile(t *testing.T) {
 		Self: Member{Name: "n7", ID: nodeID(7), Tags: map[string]string{"role": RoleClient, "build": "1.0.0:abcdef12"}},
 		Bind: netip.MustParseAddrPort("127.0.0.1:0"), Datacenter: "dc1", Timing: quick(), SnapshotPath: path,
 		Logger: slog.New(slog.DiscardHandler),
+		Event:  func(byte, uint64, []byte) {},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ func TestGossipAboutOwnNameDuringStartup(t *testing.T) {
 		cfg := Config{
 			Self: Member{Name: "n0", ID: nodeID(0)}, Bind: ownAddress(), Datacenter: "dc1", Timing: quick(),
 			Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+			Event:  func(byte, uint64, []byte) {},
 		}
 		p, err := newPool(cfg)
 		if err != nil {

@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"testing"
@@ -70,7 +71,7 @@ func (v virtualPool) open(i int, change ...func(*Config)) *host {
 	h := &host{sockets: v.Host(name, at)}
 	cfg := Config{Datacenter: "dc1", Bind: netip.AddrPortFrom(at, 8301), Filter: memorySockets{h.sockets}, Self: Member{
 		Name: name, ID: nodeID(i), Tags: map[string]string{"build": "1.0.0:abcdef12", ClusterTag: "0123456789abcdef0123456789abcdef"},
-	}}
+	}, Logger: slog.New(slog.DiscardHandler), Event: func(byte, uint64, []byte) {}}
 	if i == 0 {
 		server(&cfg)
 	}

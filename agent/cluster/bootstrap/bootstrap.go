@@ -53,8 +53,10 @@ type Config struct {
 	KnewMembers bool
 	Pool        Pool
 	Node        *consensus.Node
-	// Call sends an RPC to the server with the ID.
-	Call   func(ctx context.Context, id string, query []byte) ([]byte, error)
+	// Servers sends an RPC to the server with an ID; see forward.Store.
+	Servers interface {
+		Call(ctx context.Context, id string, query []byte) ([]byte, error)
+	}
 	Logger *slog.Logger
 }
 
@@ -207,7 +209,7 @@ func (b *Bootstrapper) ask(ctx context.Context, id string, r request) (out respo
 	if err != nil {
 		return out, err
 	}
-	body, err := b.Call(ctx, id, method.Bootstrap.Request(query))
+	body, err := b.Servers.Call(ctx, id, method.Bootstrap.Request(query))
 	if err != nil {
 		return out, startingOr(err)
 	}

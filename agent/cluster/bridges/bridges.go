@@ -14,16 +14,21 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
+// Replica is the part of this server's replica.Store that the bridges use.
+type Replica interface {
+	// ApplyOwn executes a command without ACL checks, and only while this server leads.
+	ApplyOwn(ctx context.Context, o mvcc.WriteOptions, cmd any) error
+	// DiscoveryFull returns an error while the servers are at their memory limit and cannot accept
+	// new instances.
+	DiscoveryFull() error
+}
+
 // Config holds the dependencies of [Run].
 type Config struct {
 	// Node is this server's name.
-	Node string
-	View func() *state.View
-	// Apply executes a command without ACL checks, and only while this server leads.
-	Apply func(ctx context.Context, o mvcc.WriteOptions, cmd any) error
-	// Full returns an error while the servers are at their memory limit and cannot accept new
-	// instances. Full may be nil.
-	Full func() error
+	Node    string
+	Machine *state.Machine
+	Replica Replica
 	// Enforcer resolves ACL tokens. It is nil if ACLs are disabled.
 	Enforcer *enforce.Enforcer
 	Logger   *slog.Logger
@@ -35,7 +40,7 @@ func Run(ctx context.Context, c Config) {
 	defer workers.Wait()
 	running := map[string]context.CancelFunc{}
 	for w := new(mvcc.Watch); ctx.Err() == nil; w.Reset() {
-		view := c.View()
+		view := c.Machine.View()
 		for name := range view.Bridges.All(w) {
 			if running[name] == nil {
 				ctx, cancel := context.WithCancel(ctx)

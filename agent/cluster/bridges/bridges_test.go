@@ -37,6 +37,7 @@ type server struct {
 	t      testing.TB
 	rights *enforce.Enforcer
 	broken atomic.Bool // fails the bridge's writes
+	full   atomic.Bool // the servers are at their memory limit
 
 	mu    sync.Mutex
 	index uint64
@@ -76,15 +77,27 @@ func (s *server) must(commands ...any) {
 // lead runs the bridges until the test ends or stop is called.
 func (s *server) lead() (stop func()) {
 	ctx, stop := context.WithCancel(s.t.Context())
-	go Run(ctx, Config{View: s.View, Enforcer: s.rights, Logger: slog.New(slog.DiscardHandler),
-		Apply: func(_ context.Context, _ mvcc.WriteOptions, cmd any) error {
-			if s.broken.Load() {
-				return errors.New("disk full")
-			}
-			_, err := s.apply(cmd)
-			return err
-		}})
+	go Run(ctx, s.config())
 	return stop
+}
+
+func (s *server) config() Config {
+	return Config{Machine: s.Machine, Replica: s, Enforcer: s.rights, Logger: slog.New(slog.DiscardHandler)}
+}
+
+func (s *server) ApplyOwn(_ context.Context, _ mvcc.WriteOptions, cmd any) error {
+	if s.broken.Load() {
+		return errors.New("disk full")
+	}
+	_, err := s.apply(cmd)
+	return err
+}
+
+func (s *server) DiscoveryFull() error {
+	if s.full.Load() {
+		return errors.New("full")
+	}
+	return nil
 }
 
 // expect checks the instances and parts of the status after one second.
@@ -352,12 +365,12 @@ func TestFullServersStillUpdateAndRemove(t *testing.T) {
 	s, k := newServer(t, bridge.GRPC), new(worker)
 	s.must(put("/s/a/1", 1, 0), put("/s/b/1", 1, 0))
 	s.pass(k)
-	k.Full = func() error { return errors.New("full") }
+	s.full.Store(true)
 	s.must(put("/s/a/1", 2, 0), put("/s/b/1", 0, 0), put("/s/c/1", 3, 0))
 	s.pass(k)
 	s.pass(k)
 	s.check("a:2", "1 new instances", "limits.memory_bytes")
-	k.Full = nil
+	s.full.Store(false)
 	s.pass(k)
 	s.check("a:2 c:3")
 }
@@ -366,17 +379,25 @@ func TestFullServersStillRename(t *testing.T) {
 	s, k := newServer(t, bridge.GRPC), new(worker)
 	s.must(put("/s/a/1", 1, 0))
 	s.pass(k)
-	k.Full = func() error { return errors.New("full") }
+	s.full.Store(true)
 	s.must(put("/s/a/1", 0, 0), put("/s/b/1", 1, 0), put("/s/c/1", 3, 0))
 	s.pass(k)
 	s.pass(k)
 	s.check("b:1", "1 new instances")
 }
 
+// strictServer fails the test if a command is refused.
+type strictServer struct{ *server }
+
+func (s strictServer) ApplyOwn(_ context.Context, _ mvcc.WriteOptions, cmd any) error {
+	s.must(cmd)
+	return nil
+}
+
 // pass runs one pass of a worker.
 func (s *server) pass(k *worker) {
-	k.Logger = slog.New(slog.DiscardHandler)
-	k.Apply = func(_ context.Context, _ mvcc.WriteOptions, cmd any) error { s.must(cmd); return nil }
+	k.Config = s.config()
+	k.Replica = strictServer{s}
 	view := s.View()
 	b := view.Bridges.Get("b", nil)
 	c, status := k.plan(s.t.Context(), view, b, nil)

@@ -59,7 +59,7 @@ type worker struct {
 
 func (k *worker) run(ctx context.Context) {
 	for w := new(mvcc.Watch); ctx.Err() == nil; w.Reset() {
-		view := k.View()
+		view := k.Machine.View()
 		w.Add(view.Gone())
 		if b := view.Bridges.Get(k.name, w); b != nil {
 			k.pass(ctx, view, b, w)
@@ -131,11 +131,11 @@ func (k *worker) storeClaims(ctx context.Context, view *state.View) {
 	if claims == nil || view.Protocol() < state.ClaimsVersion {
 		return
 	}
-	full, complete := k.Full != nil && k.Full() != nil, true
+	full, complete := k.Replica.DiscoveryFull() != nil, true
 	c, bytes := &bridge.SetClaims{Bridge: k.name}, 0
 	flush := func(atBytes int) {
 		if bytes > atBytes {
-			complete = k.Apply(ctx, k.origin(), c) == nil && complete
+			complete = k.Replica.ApplyOwn(ctx, k.origin(), c) == nil && complete
 			c, bytes = &bridge.SetClaims{Bridge: k.name}, 0
 		}
 	}
@@ -215,7 +215,7 @@ func (k *worker) apply(ctx context.Context, view *state.View, b *bridge.Bridge, 
 	o := k.origin()
 	var err error
 	if node, _ := view.Catalog.Node(&catalog.NodeQuery{Name: b.NodeName()}, nil); node == nil || !status.Equal(b.Status) {
-		err = k.Apply(ctx, o, &bridge.Report{Name: b.Name, Status: status})
+		err = k.Replica.ApplyOwn(ctx, o, &bridge.Report{Name: b.Name, Status: status})
 	}
 	k.refused = 0
 	// Make the next update compare the added instances with the catalog again. The servers may
@@ -227,8 +227,8 @@ func (k *worker) apply(ctx context.Context, view *state.View, b *bridge.Bridge, 
 	for i, list := range [][][]health.TxnOp{c.added, c.updated, c.removed} {
 		for len(list) > 0 && err == nil {
 			batch := list[:batchLength(list)]
-			if list = list[len(batch):]; i > 0 || k.Full == nil || k.Full() == nil {
-				err = k.Apply(ctx, o, &health.Transaction{Ops: slices.Concat(batch...)})
+			if list = list[len(batch):]; i > 0 || k.Replica.DiscoveryFull() == nil {
+				err = k.Replica.ApplyOwn(ctx, o, &health.Transaction{Ops: slices.Concat(batch...)})
 				continue
 			}
 			k.refused += len(batch)

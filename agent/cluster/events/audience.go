@@ -35,14 +35,14 @@ func newAudience(e *apitype.Event) (*audience, error) {
 
 // has reports whether an agent with the given node name and services matches the filters. The tag
 // filter must match a tag of a service that also matches the service filter.
-func (a *audience) has(node string, services func() []*catalog.Service) bool {
+func (a *audience) has(node string, r Registry) bool {
 	if a.node != nil && !a.node.MatchString(node) {
 		return false
 	}
 	if a.service == nil {
 		return true
 	}
-	return slices.ContainsFunc(services(), func(s *catalog.Service) bool {
+	return slices.ContainsFunc(r.Services(), func(s *catalog.Service) bool {
 		return a.service.MatchString(s.Name) && (a.tag == nil || slices.ContainsFunc(s.Tags, a.tag.MatchString))
 	})
 }

@@ -19,14 +19,17 @@ import (
 // version is the value of the Version field of events in the HTTP API.
 const version = 1
 
+// Cluster broadcasts an encoded event to all agents, including this one; see membership.Cluster.
+type Cluster interface{ AnnounceEvent(payload []byte) error }
+
+// Registry lists the services that are registered with this agent; see local.Registry.
+type Registry interface{ Services() []*catalog.Service }
+
 // Config is what a [Log] needs.
 type Config struct {
 	// Node is the name of this agent's node.
-	Node string
-	// Services returns the services that are registered with this agent.
-	Services func() []*catalog.Service
-	// Spread broadcasts an encoded event to all agents, including this one.
-	Spread func(payload []byte) error
+	Node    string
+	Cluster Cluster
 	// Taken maps the names of internal events, such as those of remote execution, to the functions
 	// that handle their payloads. These events are not added to the log.
 	Taken  map[string]func(payload []byte)
@@ -69,7 +72,7 @@ func (l *Log) Fire(e apitype.Event) (*apitype.Event, error) {
 	if _, err := newAudience(&e); err != nil {
 		return nil, invalid("%v", err)
 	}
-	if err := l.cfg.Spread(payload); err != nil {
+	if err := l.cfg.Cluster.AnnounceEvent(payload); err != nil {
 		return nil, fmt.Errorf("cannot broadcast the event: %w", err)
 	}
 	return &e, nil
@@ -90,11 +93,11 @@ func (l *Log) Hear(clock uint64, payload []byte) {
 }
 
 // Run processes the events queued by [Log.Hear] in order, until ctx is canceled.
-func (l *Log) Run(ctx context.Context) error {
+func (l *Log) Run(ctx context.Context, r Registry) error {
 	for {
 		select {
 		case h := <-l.heard:
-			l.process(h)
+			l.process(h, r)
 		case <-ctx.Done():
 			return nil
 		}
@@ -103,7 +106,7 @@ func (l *Log) Run(ctx context.Context) error {
 
 // process decodes an event and applies its filters. A matching event is passed to its handler in
 // [Config.Taken], or else added to the log.
-func (l *Log) process(h heard) {
+func (l *Log) process(h heard, r Registry) {
 	e, err := decode(h.payload)
 	if err != nil {
 		l.cfg.Logger.Warn("dropped an event", "reason", err)
@@ -114,7 +117,7 @@ func (l *Log) process(h heard) {
 	case err != nil:
 		l.cfg.Logger.Warn("dropped an event", "name", e.Name, "id", e.ID, "reason", err)
 		return
-	case !to.has(l.cfg.Node, l.cfg.Services):
+	case !to.has(l.cfg.Node, r):
 		return
 	}
 	if take := l.cfg.Taken[e.Name]; take != nil {

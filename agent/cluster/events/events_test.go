@@ -17,19 +17,26 @@ import (
 // receives every event that it fires.
 func open(t *testing.T) *Log {
 	t.Helper()
-	var l *Log
-	clock := uint64(0)
-	l = New(Config{
-		Node: "web-7",
-		Services: func() []*catalog.Service {
-			return []*catalog.Service{{Name: "db"}, {Name: "web", Tags: []string{"v1", "blue"}}}
-		},
-		Spread: func(payload []byte) error { clock++; l.Hear(clock, payload); return nil },
-		Taken:  map[string]func([]byte){"taken": func([]byte) {}},
-		Logger: slog.New(slog.DiscardHandler),
-	})
-	go func() { _ = l.Run(t.Context()) }()
-	return l
+	a := new(agent)
+	a.log = New(Config{Node: "web-7", Cluster: a, Taken: map[string]func([]byte){"taken": func([]byte) {}}, Logger: slog.New(slog.DiscardHandler)})
+	go func() { _ = a.log.Run(t.Context(), a) }()
+	return a.log
+}
+
+// agent is the only member of its cluster.
+type agent struct {
+	log   *Log
+	clock uint64
+}
+
+func (a *agent) AnnounceEvent(payload []byte) error {
+	a.clock++
+	a.log.Hear(a.clock, payload)
+	return nil
+}
+
+func (a *agent) Services() []*catalog.Service {
+	return []*catalog.Service{{Name: "db"}, {Name: "web", Tags: []string{"v1", "blue"}}}
 }
 
 func names(list []*apitype.Event) string {

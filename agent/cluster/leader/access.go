@@ -7,33 +7,31 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"uuid"
 
+	"github.com/muster-sd/muster/agent/auth/secondary"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
+// Settings reads the agent's configuration, as of the last reload.
+type Settings interface {
+	// InitialSecrets returns the configured secrets of the initial tokens. Each can be empty. agents
+	// is keyed by node name.
+	InitialSecrets() (management, join string, agents map[string]string)
+}
+
 // Access holds the dependencies of the leader's ACL tasks.
 type Access struct {
-	// Management returns the configured secret of the initial management token, or "".
-	Management func() string
-	// Agents returns the configured secrets of the initial agent tokens, by node name.
-	Agents func() map[string]string
-	// Join returns the configured secret of the initial join token, or "".
-	Join       func() string
+	Settings   Settings
 	Datacenter string
-	// NewID returns a random UUID.
-	NewID func() string
-
-	// Replicate and Independent are set only in a secondary datacenter. Replicate copies ACLs from
-	// the primary datacenter until ctx is canceled. Independent reports whether this datacenter
-	// still manages its own ACLs instead of using the primary's.
-	Replicate   func(ctx context.Context)
-	Independent func(*acl.Table) bool
+	// Replicator copies ACLs from the primary datacenter. It is nil except in a secondary datacenter.
+	Replicator *secondary.Replicator
 }
 
 // ownsTokens reports whether this datacenter creates and expires global tokens.
 func (d *Deps) ownsTokens() bool {
-	return d.Access.Independent == nil || d.Access.Independent(d.View().ACL)
+	return d.Access.Replicator == nil || secondary.Independent(d.Machine.View().ACL)
 }
 
 const (
@@ -52,10 +50,10 @@ func (d *Deps) manageTokens(ctx context.Context) {
 	if d.Access == nil {
 		return
 	}
-	if d.Access.Replicate != nil {
+	if d.Access.Replicator != nil {
 		var replication sync.WaitGroup
 		defer replication.Wait()
-		replication.Go(func() { d.Access.Replicate(ctx) })
+		replication.Go(func() { d.Access.Replicator.Run(ctx) })
 	}
 	d.installTokens(ctx)
 	tick := time.NewTicker(expiryInterval)
@@ -72,7 +70,7 @@ func (d *Deps) manageTokens(ctx context.Context) {
 		case <-tick.C:
 		}
 		now := d.Now().UnixNano()
-		if !d.ownsTokens() || !d.View().ACL.ExpiresBefore(now) {
+		if !d.ownsTokens() || !d.Machine.View().ACL.ExpiresBefore(now) {
 			continue
 		}
 		if err := d.Apply(ctx, &acl.DeleteExpired{At: now}); err != nil && ctx.Err() == nil {
@@ -98,13 +96,12 @@ func (d *Deps) openServers() string {
 	return strings.Join(open, " ")
 }
 
-// agentTokens builds the initial agent tokens from the secrets in [Access.Agents].
-func (d *Deps) agentTokens(now int64) []acl.Token {
+// agentTokens builds the initial agent tokens from their secrets, which are keyed by node name.
+func (d *Deps) agentTokens(secrets map[string]string, now int64) []acl.Token {
 	var tokens []acl.Token
-	secrets := d.Access.Agents()
 	for _, node := range slices.Sorted(maps.Keys(secrets)) {
 		tokens = append(tokens, acl.Token{
-			Accessor: d.Access.NewID(), Secret: acl.Secret(secrets[node]), Description: "Agent on " + node, CreatedAt: now,
+			Accessor: uuid.NewV4().String(), Secret: acl.Secret(secrets[node]), Description: "Agent on " + node, CreatedAt: now,
 			Grants: acl.Grants{NodeIdentities: []acl.NodeIdentity{{Node: node, Datacenter: d.Access.Datacenter}}},
 		})
 	}
@@ -117,23 +114,24 @@ func (d *Deps) installTokens(ctx context.Context) {
 	logged := ""
 	for d.ownsTokens() {
 		now := d.Now().UnixNano()
-		first, join := !d.View().ACL.Begun(), d.Access.Join()
+		first := !d.Machine.View().ACL.Begun()
+		secret, join, agents := d.Access.Settings.InitialSecrets()
 		var management *acl.Token
 		// "muster setup join" leaves the management token's secret in the configuration for good. If
 		// each leader created that token, an election would bring it back after its deletion.
-		if secret := d.Access.Management(); secret != "" && (first || join == "") {
-			token := acl.ManagementToken(d.Access.NewID(), acl.Secret(secret), "Initial Management Token", now)
+		if secret != "" && (first || join == "") {
+			token := acl.ManagementToken(uuid.NewV4().String(), acl.Secret(secret), "Initial Management Token", now)
 			management = &token
 		}
 		install := acl.NewInstall(now, management)
 		if first { // a token that is missing later was deleted
-			install.Tokens = append(install.Tokens, d.agentTokens(now)...)
+			install.Tokens = append(install.Tokens, d.agentTokens(agents, now)...)
 		}
 		if first && join != "" {
-			policy, token := acl.NewJoinToken(d.Access.NewID(), d.Access.NewID(), acl.Secret(join), now)
+			policy, token := acl.NewJoinToken(uuid.NewV4().String(), uuid.NewV4().String(), acl.Secret(join), now)
 			install.Policies, install.Tokens = append(install.Policies, policy), append(install.Tokens, token)
 		}
-		if !d.View().ACL.Lacks(install) {
+		if !d.Machine.View().ACL.Lacks(install) {
 			return
 		}
 		err := d.Apply(ctx, install)

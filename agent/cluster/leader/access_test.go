@@ -2,8 +2,6 @@ package leader
 
 import (
 	"context"
-	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,6 +10,15 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
+
+type secrets struct {
+	management string
+	agents     map[string]string
+}
+
+func (s secrets) InitialSecrets() (management, join string, agents map[string]string) {
+	return s.management, "", s.agents
+}
 
 // TestTokens checks that a leader retries creating the built-in tokens until all servers are
 // upgraded, and later deletes an expired token. The next leadership term has nothing to write.
@@ -23,11 +30,7 @@ func TestTokens(t *testing.T) {
 		reign := func() (end func()) {
 			ctx, cancel := context.WithCancel(t.Context())
 			d := w.deps()
-			d.Logger = slog.New(slog.NewTextHandler(w, nil))
-			number := 1
-			d.Access = &Access{Management: func() string { return root }, Join: func() string { return "" }, Datacenter: "dc1",
-				Agents: func() map[string]string { return map[string]string{"web-1": agent} },
-				NewID:  func() string { number += 2; return fmt.Sprintf("11111111-2222-4333-8444-5555555555%02d", number) }}
+			d.Access = &Access{Settings: secrets{root, map[string]string{"web-1": agent}}, Datacenter: "dc1"}
 			go d.manageTokens(ctx)
 			synctest.Wait()
 			return func() { cancel(); synctest.Wait() }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/state"
 )
@@ -99,9 +100,6 @@ func (p *Autopilot) reset() {
 // runAutopilot polls all servers every StatsInterval until ctx is canceled. It promotes the
 // non-voters that have been healthy for long enough, and removes dead servers.
 func (d *Deps) runAutopilot(ctx context.Context) {
-	if d.Autopilot == nil {
-		return
-	}
 	d.Autopilot.reset()
 	defer d.Autopilot.reset()
 	tick := time.NewTicker(StatsInterval)
@@ -109,7 +107,7 @@ func (d *Deps) runAutopilot(ctx context.Context) {
 	cleaned := time.Now()
 	for {
 		stats := d.collectStats(ctx)
-		servers := d.Raft.Servers()
+		servers := d.Raft.Peers()
 		d.demoteFresh(ctx, servers, stats)
 		report := d.buildReport(ctx, servers, stats)
 		d.Autopilot.report.Store(report)
@@ -141,9 +139,9 @@ func (d *Deps) collectStats(ctx context.Context) map[string]ServerStats {
 		wg  sync.WaitGroup
 		out = map[string]ServerStats{}
 	)
-	for _, s := range d.Raft.Servers() {
+	for _, s := range d.Raft.Peers() {
 		wg.Go(func() {
-			stats, err := d.Stats(ctx, s.ID)
+			stats, err := d.Inspector.Stats(ctx, s.ID)
 			if err != nil {
 				d.Logger.Debug("cannot fetch server health", "id", s.ID, "error", err)
 				return
@@ -159,8 +157,8 @@ func (d *Deps) collectStats(ctx context.Context) map[string]ServerStats {
 
 // buildReport decides for each server whether it is healthy, and computes the cluster's failure
 // tolerance.
-func (d *Deps) buildReport(ctx context.Context, servers []RaftServer, stats map[string]ServerStats) *Report {
-	config, self := d.Config(), d.Self().ID
+func (d *Deps) buildReport(ctx context.Context, servers []consensus.Peer, stats map[string]ServerStats) *Report {
+	config, self := d.Config(), d.Self.Load().ID
 	mine := stats[self]
 	members := d.serverMembers()
 	report := &Report{Healthy: true, Leader: self, Stalled: d.progress[self].stalledAt(mine.Commit)}
@@ -168,12 +166,12 @@ func (d *Deps) buildReport(ctx context.Context, servers []RaftServer, stats map[
 	voters, healthy := 0, 0
 	for _, s := range servers {
 		m := members[s.ID]
-		h := ServerHealth{ID: s.ID, Name: m.Name, Address: d.Address(s.ID), Status: m.Status, Voter: s.Voter, Leader: s.ID == self, Meta: map[string]string{}}
+		h := ServerHealth{ID: s.ID, Name: m.Name, Address: d.Pool.ServerAddress(s.ID), Status: m.Status, Voter: s.Voter, Leader: s.ID == self, Meta: map[string]string{}}
 		h.Version = versionOf(&m)
 		h.Stats, h.Responded = stats[s.ID]
 		h.Reason = whyUnhealthy(&h, mine, config, stuck[s.ID])
 		if d.hasLeft(s.ID, m.Status) {
-			if err := d.mayRemove(ctx, s.ID); err != nil {
+			if err := d.Removals.Check(ctx, s.ID); err != nil {
 				h.Reason = "it has left, but its removal is waiting: " + err.Error()
 			}
 		}
@@ -232,11 +230,11 @@ func (p *Autopilot) since(id string, healthy bool, now time.Time) time.Time {
 }
 
 // keepOnly forgets servers that are not in the configuration any more.
-func (p *Autopilot) keepOnly(servers []RaftServer) {
+func (p *Autopilot) keepOnly(servers []consensus.Peer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id := range p.stable {
-		if !slices.ContainsFunc(servers, func(s RaftServer) bool { return s.ID == id }) {
+		if !slices.ContainsFunc(servers, func(s consensus.Peer) bool { return s.ID == id }) {
 			delete(p.stable, id)
 		}
 	}
@@ -280,10 +278,7 @@ func (d *Deps) isNeededNow(s *ServerHealth, report *Report) bool {
 // initAutopilotConfig stores the Autopilot settings from the configuration files, unless the state
 // already has settings.
 func (d *Deps) initAutopilotConfig(ctx context.Context) error {
-	if d.Autopilot == nil {
-		return nil
-	}
-	if _, ok := d.View().Autopilot(); ok {
+	if _, ok := d.Machine.View().Autopilot(); ok {
 		return nil
 	}
 	return d.Apply(ctx, &state.SetAutopilot{Config: d.Initial, CAS: true})
@@ -291,7 +286,7 @@ func (d *Deps) initAutopilotConfig(ctx context.Context) error {
 
 // Config returns the Autopilot configuration that is in effect: the stored one, or else Initial.
 func (d *Deps) Config() state.AutopilotConfig {
-	if stored, ok := d.View().Autopilot(); ok {
+	if stored, ok := d.Machine.View().Autopilot(); ok {
 		return stored
 	}
 	return d.Initial

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
@@ -31,14 +31,19 @@ type servers struct {
 	kept     map[string]string // why servers may not be added, by ID
 	needed   map[string]string // why servers may not be removed, by ID
 	pruned   []string
+	progress map[string]consensus.Progress
 }
 
-func (s *servers) Servers() []RaftServer {
+func (s *servers) Leading() bool { return true }
+
+func (s *servers) FollowerProgress() map[string]consensus.Progress { return s.progress }
+
+func (s *servers) Peers() []consensus.Peer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var out []RaftServer
+	var out []consensus.Peer
 	for _, id := range slices.Sorted(maps.Keys(s.voters)) {
-		out = append(out, RaftServer{id, s.voters[id]})
+		out = append(out, consensus.Peer{ID: id, Voter: s.voters[id]})
 	}
 	return out
 }
@@ -60,7 +65,7 @@ func (s *servers) AddVoter(_ context.Context, id string) error {
 func (s *servers) DemoteVoter(_ context.Context, id string) error {
 	return s.change("demote", id, func() { s.voters[id] = false })
 }
-func (s *servers) RemoveServer(_ context.Context, id string) error {
+func (s *servers) Remove(_ context.Context, id string) error {
 	return s.change("remove", id, func() { delete(s.voters, id) })
 }
 
@@ -83,7 +88,7 @@ func (s *servers) mayAdd(_ context.Context, id string) error {
 	return nil
 }
 
-func (s *servers) mayRemove(_ context.Context, id string) error {
+func (s *servers) Check(_ context.Context, id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if why := s.needed[id]; why != "" {
@@ -148,25 +153,13 @@ func looksAfter(t *testing.T, voters int, config state.AutopilotConfig, check fu
 			s.voters[fmt.Sprint("s", n)] = true
 			s.stats[fmt.Sprint("s", n)] = ServerStats{LastIndex: 1000, LastTerm: 3}
 		}
-		p := &Autopilot{}
+		w.servers = s
 		d := w.deps()
-		d.Raft, d.Stats, d.Admit, d.Autopilot, d.Initial = s, s.ask, s.admit, p, config
-		d.MayAdd, d.Logger = s.mayAdd, slog.New(slog.NewTextHandler(w, nil))
-		d.MayRemove, d.Pruned = s.mayRemove, s.isPruned
-		d.Outdated = func(id string) error {
-			if slices.ContainsFunc(w.Members(), func(m gossip.Member) bool { return m.ID == id && m.Tags["outdated"] != "" }) {
-				return errors.New("it is too old")
-			}
-			return nil
-		}
-		d.Address = func(id string) string { return id + ":8300" }
-		d.ForceLeave = func(_ context.Context, name string) error {
-			return s.change("force", name, func() { s.forced = append(s.forced, name) })
-		}
+		d.Initial = config
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { _ = Run(ctx, d) }()
 		synctest.Wait()
-		check(w, s, p)
+		check(w, s, d.Autopilot)
 		cancel()
 		synctest.Wait()
 	})
@@ -448,18 +441,19 @@ func TestVotersDoNotChangeDuringADispute(t *testing.T) {
 		// those two, the leader's state would have a quorum.
 		hashes := map[string]mvcc.Hash{"s1": {Lo: 1}, "s2": {Lo: 1}, "s3": {Lo: 2}}
 		s := &servers{voters: map[string]bool{"s1": true, "s2": true, "s3": true, "s4": true, "s5": true, "s6": false}}
-		d := newWorld(t).deps()
-		d.Raft, d.Autopilot, d.Initial = s, &Autopilot{}, state.DefaultAutopilot()
-		d.MayRemove = s.mayRemove
-		d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: hashes["s1"]} }
-		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Hash, error) {
+		w := newWorld(t)
+		w.servers = s
+		d := w.deps()
+		d.Initial = state.DefaultAutopilot()
+		w.check = func() *state.CheckHash { return &state.CheckHash{Hash: hashes["s1"]} }
+		w.hashAt = func(_ context.Context, id string, _ uint64) (mvcc.Hash, error) {
 			if hash, ok := hashes[id]; ok {
 				return hash, nil
 			}
 			return mvcc.Hash{}, errors.New("no response")
 		}
 		report := &Report{}
-		for _, server := range s.Servers() {
+		for _, server := range s.Peers() {
 			h := ServerHealth{ID: server.ID, Voter: server.Voter, Status: gossip.Failed}
 			if _, up := hashes[server.ID]; up || !server.Voter {
 				h.Status, h.Responded, h.Healthy = gossip.Alive, true, true
@@ -480,4 +474,24 @@ func TestVotersDoNotChangeDuringADispute(t *testing.T) {
 			t.Errorf("after the dispute: %v, want %v", got, want)
 		}
 	})
+}
+
+func TestEachRuleCanKeepAServerOut(t *testing.T) {
+	w, m, rejected := newWorld(t), serverMember(2, gossip.Alive), map[string]string{}
+	w.alone, w.tooOld, w.servers.kept = errors.New("alone"), errors.New("too old"), map[string]string{m.ID: "foreign"}
+	d := w.deps()
+	for _, step := range []struct {
+		reason string
+		lift   func()
+	}{
+		{"alone", func() { w.alone = nil }},
+		{"too old", func() { w.tooOld = nil }},
+		{"foreign", func() { clear(w.servers.kept) }},
+		{"", func() {}},
+	} {
+		if added := d.mayAdd(t.Context(), &m, rejected); added != (step.reason == "") || rejected[m.ID] != step.reason {
+			t.Errorf("got %t with the reason %q, want the reason %q", added, rejected[m.ID], step.reason)
+		}
+		step.lift()
+	}
 }

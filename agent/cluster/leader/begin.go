@@ -16,7 +16,7 @@ func Begin(ctx context.Context, d Deps, id state.ClusterID) error {
 	retry := time.NewTicker(beginRetry)
 	defer retry.Stop()
 	logged := ""
-	for d.View().Cluster() == (state.ClusterID{}) {
+	for d.Machine.View().Cluster() == (state.ClusterID{}) {
 		err := d.Apply(ctx, &state.Begin{Cluster: id})
 		if err == nil {
 			return nil

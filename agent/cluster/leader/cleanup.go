@@ -40,7 +40,7 @@ func (d *Deps) cleanUp(ctx context.Context, report *Report, inDispute func() boo
 }
 
 func (d *Deps) countVoters() (voters int) {
-	for _, s := range d.Raft.Servers() {
+	for _, s := range d.Raft.Peers() {
 		if s.Voter {
 			voters++
 		}
@@ -64,17 +64,17 @@ func (d *Deps) leastVoters(report *Report) int {
 
 // remove takes a dead server out of the gossip pool and the Raft configuration.
 func (d *Deps) remove(ctx context.Context, s *ServerHealth) {
-	if err := d.mayRemove(ctx, s.ID); err != nil {
+	if err := d.Removals.Check(ctx, s.ID); err != nil {
 		d.Logger.Warn("cannot remove a dead server", "server", s.Name, "id", s.ID, "error", err)
 		return
 	}
 	d.Logger.Info("removing a dead server", "server", s.Name, "id", s.ID)
 	if s.Name != "" && s.Status == gossip.Failed {
-		if err := d.ForceLeave(ctx, s.Name); err != nil {
+		if err := d.Pool.ForceLeave(ctx, s.Name, false); err != nil {
 			d.Logger.Warn("cannot force a dead server to leave", "server", s.Name, "error", err)
 		}
 	}
-	if err := d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, s.ID) }); err != nil {
+	if err := d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Removals.Remove(ctx, s.ID) }); err != nil {
 		d.Logger.Warn("cannot remove a dead server", "server", s.Name, "id", s.ID, "error", err)
 	}
 }

@@ -40,8 +40,8 @@ func TestCleanupLimits(t *testing.T) {
 					report.Servers = append(report.Servers, ServerHealth{ID: m.ID, Voter: true, Leader: i == 0, Status: m.Status, Responded: kind != 'f'})
 				}
 			}
+			w.servers = raft
 			d, polled := w.deps(), false
-			d.Raft, d.MayRemove = raft, raft.mayRemove
 			d.cleanUp(t.Context(), report, func() bool { polled = true; return false })
 			if got := raft.took(); !slices.Equal(got, c.want) || polled != (c.want != nil) {
 				t.Errorf("%s: got %v, want %v; polled the state hashes: %t", c.name, got, c.want, polled)

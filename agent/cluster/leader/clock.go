@@ -40,7 +40,7 @@ func (d *Deps) watchClock(ctx context.Context) {
 // once a session has a long lock delay. It proposes either command only when needed, because
 // earlier releases cannot open the data afterwards.
 func (d *Deps) checkClock(ctx context.Context) error {
-	view := d.View()
+	view := d.Machine.View()
 	if at, now := time.UnixMilli(view.At), d.Now(); at.Sub(now) > maxClockLead && d.aheadOfQuorum(ctx, at) {
 		if err := d.Apply(ctx, &state.ResetTime{}); err != nil {
 			return err
@@ -62,7 +62,7 @@ func (d *Deps) checkClock(ctx context.Context) error {
 // make TTL znodes expire early.
 func (d *Deps) aheadOfQuorum(ctx context.Context, at time.Time) bool {
 	stats, voters, behind := d.collectStats(ctx), 0, 0
-	for _, s := range d.Raft.Servers() {
+	for _, s := range d.Raft.Peers() {
 		if !s.Voter {
 			continue
 		}

@@ -20,7 +20,7 @@ const (
 	// really be dead, and their locks stay held until they are marked as failed.
 	blackoutLimit   = 5 * time.Minute
 	blackoutPercent = 90
-	// MaxReach is the largest number of members in one call of [Deps].Reach.
+	// MaxReach is the largest number of members in one call of [Inspector].Reach.
 	MaxReach = maxSuspects + sampleSize
 
 	// maxSuspects is the maximum number of failed members that the servers ping in one round, to
@@ -42,11 +42,11 @@ const (
 // Gossip alone is not enough. A host that loses its network suspects healthy members, and a failure
 // in the catalog ends the node's sessions permanently.
 func (d *Deps) isSuspect(m *gossip.Member) bool {
-	return m.Status == gossip.Failed && d.Reach != nil && !d.Crashed(m.Name) && d.isPassing(m.Name)
+	return m.Status == gossip.Failed && !d.Pool.Crashed(m.Name) && d.isPassing(m.Name)
 }
 
 func (d *Deps) isPassing(node string) bool {
-	checks, _ := d.View().Health.NodeChecks(&health.NodeChecks{Node: node}, nil)
+	checks, _ := d.Machine.View().Health.NodeChecks(&health.NodeChecks{Node: node}, nil)
 	return slices.ContainsFunc(checks, func(c *health.Check) bool { return c.ID == health.SerfHealth && c.Status == health.Passing })
 }
 
@@ -85,7 +85,7 @@ func (d *Deps) ping(ctx context.Context, suspects, sample []gossip.Member) (reac
 	for _, m := range suspects {
 		names = append(names, m.Name)
 	}
-	isFar := func(m gossip.Member) bool { return d.IsFar != nil && d.IsFar(&m) }
+	isFar := func(m gossip.Member) bool { return d.Pool.IsFar(&m) }
 	waitsAnyway := slices.ContainsFunc(suspects, isFar)
 	for _, m := range sample {
 		switch {
@@ -104,10 +104,10 @@ func (d *Deps) ping(ctx context.Context, suspects, sample []gossip.Member) (reac
 		}
 		return n
 	}
-	reached = d.Reach(ctx, names)
+	reached = d.Inspector.Reach(ctx, names)
 	if len(far) > 0 && mayBeIsolated(countLost(), len(sample)) {
 		// Ping the suspects again, because the network may recover while the far members respond.
-		maps.Copy(reached, d.Reach(ctx, append(far, names[:len(suspects)]...)))
+		maps.Copy(reached, d.Inspector.Reach(ctx, append(far, names[:len(suspects)]...)))
 	}
 	return reached, countLost()
 }
@@ -134,7 +134,7 @@ func (d *Deps) withoutRejoined(ctx context.Context, failed []memberUpdate) []mem
 	if len(rejoined) == 0 {
 		return failed
 	}
-	reached := d.Reach(ctx, rejoined)
+	reached := d.Inspector.Reach(ctx, rejoined)
 	return slices.DeleteFunc(failed, func(u memberUpdate) bool { return reached[u.member.Name] })
 }
 
@@ -145,7 +145,7 @@ func (d *Deps) withoutRejoined(ctx context.Context, failed []memberUpdate) []mem
 func (d *Deps) sampleClients(all []gossip.Member) (sample []gossip.Member) {
 	for _, i := range rand.Perm(len(all)) {
 		m := &all[i]
-		if m.IsServer() || m.Stopping || (m.Status != gossip.Alive && m.Status != gossip.Failed) || d.Crashed(m.Name) || !d.isPassing(m.Name) {
+		if m.IsServer() || m.Stopping || (m.Status != gossip.Alive && m.Status != gossip.Failed) || d.Pool.Crashed(m.Name) || !d.isPassing(m.Name) {
 			continue
 		}
 		if sample = append(sample, *m); len(sample) == sampleSize {

@@ -53,8 +53,8 @@ func TestFailuresAreConfirmed(t *testing.T) {
 					}
 				}
 				d := w.deps()
-				d.Crashed = func(name string) bool { return c.crashed && name == "c10" }
-				d.Reach = func(_ context.Context, names []string) map[string]bool {
+				w.crashed = func(name string) bool { return c.crashed && name == "c10" }
+				w.reach = func(_ context.Context, names []string) map[string]bool {
 					reached := map[string]bool{}
 					for _, name := range names {
 						reached[name] = !slices.Contains(silent, name) || c.outage > 0 && time.Since(began) > c.outage && !slices.Contains(silent[:c.dead], name)
@@ -101,9 +101,8 @@ func TestFarAgentsDelayOnlyDecisionsThatNeedThem(t *testing.T) {
 				}
 				among := func(list []int, name string) bool { return slices.Contains(list, int(name[2]-'0')) }
 				d := w.deps()
-				d.Crashed = func(string) bool { return false }
-				d.IsFar = func(m *gossip.Member) bool { return among(c.far, m.Name) }
-				d.Reach = func(ctx context.Context, names []string) map[string]bool {
+				w.isFar = func(m *gossip.Member) bool { return among(c.far, m.Name) }
+				w.reach = func(ctx context.Context, names []string) map[string]bool {
 					if slices.ContainsFunc(names, func(name string) bool { return among(c.far, name) }) {
 						backoff.Sleep(ctx, farTime)
 					}

@@ -19,7 +19,7 @@ const (
 
 // writeCoordinates periodically stores the nodes' network coordinates in the catalog.
 func (d *Deps) writeCoordinates(ctx context.Context) {
-	if d.Coordinates == nil {
+	if d.DisableCoordinates {
 		return
 	}
 	next := time.NewTimer(firstCoordinates)
@@ -59,8 +59,8 @@ func (d *Deps) applyCoordinates(ctx context.Context, moved []catalog.Coordinate)
 // the stored ones by least or more. It skips coordinates at the origin, which only mean that the
 // node has measured nothing yet.
 func (d *Deps) movedBy(least float64) []catalog.Coordinate {
-	view := d.View().Catalog
-	return slices.DeleteFunc(d.Coordinates(), func(c catalog.Coordinate) bool {
+	view := d.Machine.View().Catalog
+	return slices.DeleteFunc(d.Pool.Coordinates(), func(c catalog.Coordinate) bool {
 		if c.Vec == [catalog.Dimensions]float64{} || (&catalog.SetCoordinates{Coordinates: []catalog.Coordinate{c}}).Validate() != nil {
 			return true
 		}
@@ -75,7 +75,7 @@ func (d *Deps) movedBy(least float64) []catalog.Coordinate {
 // loneCoordinate returns the coordinate of a cluster's only member if the catalog lacks it. That
 // node has no peer to measure, so it never leaves the origin.
 func (d *Deps) loneCoordinate() []catalog.Coordinate {
-	all, view := d.Coordinates(), d.View().Catalog
+	all, view := d.Pool.Coordinates(), d.Machine.View().Catalog
 	if len(all) != 1 {
 		return nil
 	}

@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 )
@@ -14,14 +13,14 @@ import (
 // Coordinates are stored when they are new or have moved, and small moves are stored later.
 func TestCoordinatesAreWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, machine: state.NewMachine()}
+		w := newWorld(t)
 		for _, name := range []string{"n1", "n2", "n3"} {
 			w.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: name, Address: "10.0.0.1"}}})
 		}
 		var mu sync.Mutex // guards found
 		found := map[string]float64{}
 		d := w.deps()
-		d.Coordinates = func() []catalog.Coordinate {
+		w.coordinates = func() []catalog.Coordinate {
 			mu.Lock()
 			defer mu.Unlock()
 			var out []catalog.Coordinate
@@ -60,10 +59,10 @@ func TestCoordinatesAreWritten(t *testing.T) {
 
 func TestCoordinateOfOnlyNodeIsStoredOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, machine: state.NewMachine()}
+		w := newWorld(t)
 		w.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}}})
 		d := w.deps()
-		d.Coordinates = func() []catalog.Coordinate { return []catalog.Coordinate{{Node: "n1", Error: 1.5}} }
+		w.coordinates = func() []catalog.Coordinate { return []catalog.Coordinate{{Node: "n1", Error: 1.5}} }
 		go d.writeCoordinates(t.Context())
 		time.Sleep(time.Hour)
 		synctest.Wait()

@@ -29,7 +29,7 @@ const (
 
 // Etcd configures the leader tasks of the etcd store.
 type Etcd struct {
-	// Leases tracks lease TTLs. If it is nil, no lease expires.
+	// Leases tracks lease TTLs.
 	Leases *deadline.Tracker[etcd.Lease]
 	// Retention, if positive, is how much history is kept.
 	Retention time.Duration
@@ -40,9 +40,6 @@ type Etcd struct {
 
 // expireEtcdLeases revokes the leases that were not renewed within their TTL.
 func (d *Deps) expireEtcdLeases(ctx context.Context) {
-	if d.Etcd.Leases == nil {
-		return
-	}
 	expire(ctx, d, d.Etcd.Leases, "etcd leases",
 		func(v *state.View, w *mvcc.Watch) iter.Seq2[etcd.Lease, time.Duration] { return v.Etcd.LeaseTTLs(w) },
 		func(leases []etcd.Lease) error { return d.Apply(ctx, &etcd.Expire{Leases: leases}) })
@@ -56,7 +53,7 @@ func (d *Deps) compactEtcd(ctx context.Context) {
 		last time.Time // time of the last automatic compaction
 	)
 	for ; ctx.Err() == nil; w.Reset() {
-		if view := d.View(); !view.Etcd.InUse() {
+		if view := d.Machine.View(); !view.Etcd.InUse() {
 			view.Etcd.Meta(&w)
 			w.Add(view.Gone())
 			w.Wait(ctx, nil)
@@ -70,11 +67,9 @@ func (d *Deps) compactEtcd(ctx context.Context) {
 }
 
 func (d *Deps) autoCompactEtcd(ctx context.Context, last *time.Time) error {
-	t, retention := d.View().Etcd, d.Etcd.Retention
-	quota := d.Etcd.QuotaBytes
-	if d.Room != nil {
-		quota = min(quota, t.Bytes()+min(d.Room(), quota))
-	}
+	t, retention := d.Machine.View().Etcd, d.Etcd.Retention
+	room := d.Replica.Ceiling() - d.Machine.View().Bytes()
+	quota := min(d.Etcd.QuotaBytes, t.Bytes()+min(room, d.Etcd.QuotaBytes))
 	if d.Etcd.CompactAtQuota && t.Bytes()*100 >= quota*etcdQuotaPercent {
 		retention = etcdQuotaRetention
 	}
@@ -95,8 +90,8 @@ func (d *Deps) autoCompactEtcd(ctx context.Context, last *time.Time) error {
 }
 
 func (d *Deps) trimEtcd(ctx context.Context) error {
-	floor := d.View().Etcd.Meta(nil).Floor
-	pending := func() bool { return d.View().Etcd.Meta(nil).Trimmed < floor }
+	floor := d.Machine.View().Etcd.Meta(nil).Floor
+	pending := func() bool { return d.Machine.View().Etcd.Meta(nil).Trimmed < floor }
 	if !pending() {
 		return nil
 	}

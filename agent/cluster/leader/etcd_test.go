@@ -1,16 +1,10 @@
 package leader
 
 import (
-	"context"
-	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
-
-	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
 )
 
@@ -27,15 +21,9 @@ func TestEtcdCompaction(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := state.NewMachine()
-				d := &Deps{View: m.View, Now: time.Now, Etcd: c.config, Logger: slog.New(slog.DiscardHandler)}
-				d.Apply = func(_ context.Context, cmd any) error {
-					entry, err := state.Encode(cmd, time.Now().UnixMilli(), mvcc.Origin{})
-					if err == nil {
-						_, err = new(m.Apply(&raft.Log{Index: m.View().Index + 1, Data: entry}).(state.Result)).Split()
-					}
-					return err
-				}
+				w := newWorld(t)
+				d := w.deps()
+				d.Etcd = c.config
 				for range puts {
 					if err := d.Apply(t.Context(), &etcd.Write{Op: etcd.Op{Put: &etcd.Put{Key: "a"}}, Quota: size}); err != nil {
 						t.Fatal(err)
@@ -45,7 +33,7 @@ func TestEtcdCompaction(t *testing.T) {
 				go d.compactEtcd(t.Context())
 				for _, want := range []int{puts, c.versions} { // before and after the delay
 					time.Sleep(etcdTrimDelay * 3 / 4)
-					if got, _ := m.View().Etcd.Status(nil); got.Versions != want {
+					if got, _ := w.View().Etcd.Status(nil); got.Versions != want {
 						t.Errorf("got %+v, want %d versions", got, want)
 					}
 				}

@@ -23,12 +23,12 @@ func expire[K comparable](ctx context.Context, d *Deps, t *deadline.Tracker[K], 
 	all func(*state.View, *mvcc.Watch) iter.Seq2[K, time.Duration], end func([]K) error) {
 	t.Run(ctx, deadline.Source[K]{
 		All: func(w *mvcc.Watch) iter.Seq2[K, time.Duration] {
-			view := d.View()
+			view := d.Machine.View()
 			w.Add(view.Gone())
 			return all(view, w)
 		},
 		Expire:  func(_ context.Context, keys []K) error { return end(keys) },
-		Serving: d.Leading,
+		Serving: d.Raft.Leading,
 		What:    what,
 		Logger:  d.Logger,
 	})
@@ -48,9 +48,6 @@ func (s *Sessions) Active() int { return s.deadlines.Len() }
 
 // expireSessions ends the sessions that were not renewed.
 func (d *Deps) expireSessions(ctx context.Context) {
-	if d.Sessions == nil {
-		return
-	}
 	expire(ctx, d, &d.Sessions.deadlines, "sessions", func(v *state.View, w *mvcc.Watch) iter.Seq2[string, time.Duration] {
 		return func(yield func(string, time.Duration) bool) {
 			all, _ := v.Sessions.List(&session.List{}, w)
@@ -61,7 +58,7 @@ func (d *Deps) expireSessions(ctx context.Context) {
 			}
 		}
 	}, func(ids []string) error {
-		defer d.measure("session_ttl.invalidate", time.Now())
+		defer d.Metrics.Took("session_ttl.invalidate", time.Now())
 		return d.Apply(ctx, &session.Expire{IDs: ids})
 	})
 }
@@ -81,7 +78,7 @@ func (d *Deps) expireKeys(ctx context.Context) {
 // the state's time reaches Until, so it needs a command only if a clock was set back.
 func (d *Deps) expireDelays(ctx context.Context) {
 	lapsed := func(delay kv.Delay) bool {
-		return delay.Length == 0 && delay.Until <= max(d.View().At, d.Now().UnixMilli())
+		return delay.Length == 0 && delay.Until <= max(d.Machine.View().At, d.Now().UnixMilli())
 	}
 	expire(ctx, d, new(deadline.Tracker[kv.Delay]), "lock delays", func(v *state.View, w *mvcc.Watch) iter.Seq2[kv.Delay, time.Duration] {
 		return func(yield func(kv.Delay, time.Duration) bool) {

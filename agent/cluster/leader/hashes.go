@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
@@ -14,9 +15,6 @@ import (
 // its state. If the voters disagree and no quorum agrees on a hash, no hash is written, and all
 // servers are reported as unhealthy.
 func (d *Deps) writeHashes(ctx context.Context) {
-	if d.Check == nil {
-		return
-	}
 	tick := time.NewTicker(HashInterval)
 	defer tick.Stop()
 	var last mvcc.Hash
@@ -26,14 +24,11 @@ func (d *Deps) writeHashes(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		check := d.Check()
+		check := d.checkHash()
 		if check == nil {
 			continue
 		}
-		decided, dissent := true, false
-		if d.HashAt != nil {
-			decided, dissent = d.pollHashes(ctx, check)
-		}
+		decided, dissent := d.pollHashes(ctx, check)
 		if !decided || (check.Hash == last && !dissent) {
 			continue
 		}
@@ -47,6 +42,15 @@ func (d *Deps) writeHashes(ctx context.Context) {
 	}
 }
 
+// checkHash returns the command that makes other servers compare their state with this server's, or
+// nil while this server's state is known to have diverged.
+func (d *Deps) checkHash() *state.CheckHash {
+	if d.Machine.Mismatch() != nil {
+		return nil
+	}
+	return d.Machine.Check()
+}
+
 // pollHashes asks all servers for their state hash at check.Index. If a quorum of voters agrees, it
 // stores that hash in check, and decided is true. dissent reports whether any server's hash differs
 // from the leader's.
@@ -56,12 +60,12 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 	var (
 		mu      sync.Mutex
 		asking  sync.WaitGroup
-		servers = d.Raft.Servers()
+		servers = d.Raft.Peers()
 		hashes  = map[string]mvcc.Hash{}
 	)
 	for _, s := range servers {
 		asking.Go(func() {
-			if hash, err := d.HashAt(ctx, s.ID, check.Index); err == nil {
+			if hash, err := d.Inspector.HashAt(ctx, s.ID, check.Index); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				hashes[s.ID] = hash
@@ -74,7 +78,7 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 	if !decided && dissent {
 		d.Logger.Error("the servers have different states, and no quorum agrees on one; start the absent servers; if all are running, restore a snapshot, which discards later writes", "index", check.Index)
 	}
-	if d.Autopilot != nil && (decided || dissent) {
+	if decided || dissent {
 		d.Autopilot.disputed.Store(!decided)
 	}
 	return decided, dissent
@@ -84,10 +88,7 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 // then, because that could give the wrong state a quorum, or cause a tie. inDispute polls the
 // servers again, because the last poll may be old, or may have been made by another leader.
 func (d *Deps) inDispute(ctx context.Context) bool {
-	if d.HashAt == nil {
-		return false
-	}
-	check := d.Check()
+	check := d.checkHash()
 	if check == nil { // this leader has diverged, and will transfer its leadership
 		return true
 	}
@@ -98,7 +99,7 @@ func (d *Deps) inDispute(ctx context.Context) bool {
 }
 
 // prevailing returns the hash that a quorum of voters has, if there is one.
-func prevailing(servers []RaftServer, hashes map[string]mvcc.Hash) (hash mvcc.Hash, decided bool) {
+func prevailing(servers []consensus.Peer, hashes map[string]mvcc.Hash) (hash mvcc.Hash, decided bool) {
 	votes, voters := map[mvcc.Hash]int{}, 0
 	for _, s := range servers {
 		if !s.Voter {

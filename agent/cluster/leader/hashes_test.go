@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
@@ -19,11 +20,11 @@ func TestPrevailingHash(t *testing.T) {
 		"a": 'a', "aaa": 'a', "aa?": 'a', "aab": 'a', "abb": 'b', "abbb?": 'b', "aBbb": 'b',
 		"ab": 0, "abc": 0, "abbcd": 0, "ab?": 0, "a??": 0, "aabb?": 0, "a??B": 0,
 	} {
-		var servers []RaftServer
+		var servers []consensus.Peer
 		responses := map[string]mvcc.Hash{}
 		for i, h := range []byte(hashes) {
 			id := string(rune('1' + i))
-			servers = append(servers, RaftServer{ID: id, Voter: h != 'B'})
+			servers = append(servers, consensus.Peer{ID: id, Voter: h != 'B'})
 			if h != '?' {
 				responses[id] = mvcc.Hash{Lo: uint64(h | 0x20)}
 			}
@@ -41,16 +42,17 @@ func TestUnchangedHashIsLoggedOnlyAfterDissent(t *testing.T) {
 		var diverged atomic.Bool
 		var logged atomic.Int64
 		common := mvcc.Hash{Lo: 1}
-		d := newWorld(t).deps()
-		d.Raft = &servers{voters: map[string]bool{"s1": true, "s2": true, "s3": true}}
-		d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: common} }
-		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Hash, error) {
+		w := newWorld(t)
+		w.servers = &servers{voters: map[string]bool{"s1": true, "s2": true, "s3": true}}
+		d := w.deps()
+		w.check = func() *state.CheckHash { return &state.CheckHash{Hash: common} }
+		w.hashAt = func(_ context.Context, id string, _ uint64) (mvcc.Hash, error) {
 			if id == "s3" && diverged.Load() {
 				return mvcc.Hash{Lo: 2}, nil
 			}
 			return common, nil
 		}
-		d.Apply = func(context.Context, any) error {
+		w.propose = func(context.Context, any) error {
 			logged.Add(1)
 			return nil
 		}
@@ -76,15 +78,17 @@ func TestHashIsLoggedOnceNothingPreventsIt(t *testing.T) {
 		began := time.Now()
 		round := func() int64 { return int64(time.Since(began) / HashInterval) }
 		var loggedIn atomic.Int64
-		d := newWorld(t).deps()
-		d.Raft = &servers{voters: map[string]bool{"s1": true}}
-		d.Check = func() *state.CheckHash {
+		w := newWorld(t)
+		w.servers = &servers{voters: map[string]bool{"s1": true}}
+		d := w.deps()
+		w.check = func() *state.CheckHash { return &state.CheckHash{Hash: mvcc.Hash{Lo: 1}} }
+		w.mismatch = func() *state.Mismatch {
 			if round() == diverged {
-				return nil
+				return new(state.Mismatch)
 			}
-			return &state.CheckHash{Hash: mvcc.Hash{Lo: 1}}
+			return nil
 		}
-		d.Apply = func(context.Context, any) error {
+		w.propose = func(context.Context, any) error {
 			if round() == writeFails {
 				return errors.New("no quorum")
 			}
@@ -100,9 +104,10 @@ func TestHashIsLoggedOnceNothingPreventsIt(t *testing.T) {
 }
 
 func TestDisputeLastsUntilAQuorumAgrees(t *testing.T) {
-	d := newWorld(t).deps()
-	d.Raft, d.Autopilot = &servers{voters: map[string]bool{"0": true, "1": true, "2": true}}, &Autopilot{}
-	d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: mvcc.Hash{Lo: 'a'}} }
+	w := newWorld(t)
+	w.servers = &servers{voters: map[string]bool{"0": true, "1": true, "2": true}}
+	d := w.deps()
+	w.check = func() *state.CheckHash { return &state.CheckHash{Hash: mvcc.Hash{Lo: 'a'}} }
 	for i, poll := range []struct {
 		hashes string // as in TestPrevailingHash
 		want   bool
@@ -114,7 +119,7 @@ func TestDisputeLastsUntilAQuorumAgrees(t *testing.T) {
 		{"aba", true}, // until the server has repaired its state
 		{"aaa", false},
 	} {
-		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Hash, error) {
+		w.hashAt = func(_ context.Context, id string, _ uint64) (mvcc.Hash, error) {
 			if hash := poll.hashes[id[0]-'0']; hash != '?' {
 				return mvcc.Hash{Lo: uint64(hash)}, nil
 			}

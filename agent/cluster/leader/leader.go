@@ -5,11 +5,10 @@ package leader
 import (
 	"context"
 	"log/slog"
-	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/replica/deadline"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
@@ -71,109 +70,44 @@ const (
 	pausePerChunk = 10 * time.Millisecond
 )
 
-// Pool is the part of the gossip pool that the leader tasks use.
-type Pool interface {
-	Members() []gossip.Member
-	// Subscribe returns a channel that receives a value after the members have changed, and a
-	// function that cancels the subscription.
-	Subscribe() (changed <-chan struct{}, cancel func())
-}
-
-// Deps holds the dependencies of the leader tasks. If Raft is nil, the cluster is assumed to have
-// one server. If Autopilot is nil, the other servers are not monitored.
+// Deps holds the dependencies of the leader tasks. All of them are required, except for Access.
 type Deps struct {
-	Pool Pool
-	// Self returns the leader's own node, as it should currently be stored in the catalog.
-	Self func() catalog.Node
-	// View returns the current state.
-	View func() *state.View
-	// Apply proposes a command and waits until it is applied.
-	Apply  func(ctx context.Context, cmd any) error
+	// Self holds the leader's own node, as it should currently be stored in the catalog.
+	Self      *atomic.Pointer[catalog.Node]
+	Machine   Machine
+	Replica   Replica
+	Raft      Raft
+	Removals  Removals
+	Pool      Pool
+	Cluster   Cluster
+	Inspector Inspector
+	Versions  Versions
+	LoneRule  LoneRule
+	Metrics   Metrics
+	// Now returns the wall-clock time.
 	Now    func() time.Time
 	Logger *slog.Logger
-	// Leading reports whether this server can acknowledge renewals, which it cannot while its
-	// leader lease has lapsed. Nil means always.
-	Leading func() bool
 
-	// Reach pings the named members, and returns the members that respond to any server. Crashed
-	// reports whether a member's process is known to be gone. If both are nil, the leader accepts
-	// every failure that gossip reports, without confirming it.
-	Reach   func(ctx context.Context, names []string) map[string]bool
-	Crashed func(name string) bool
-	// IsFar reports whether a member is so far away that Reach needs seconds for it. It may be nil.
-	IsFar func(m *gossip.Member) bool
-	// Listens reports whether a member's gossip port accepts connections. That is enough to confirm
-	// a member's return where pings are blocked or slow. It may be nil.
-	Listens func(name string) bool
-	// Verify reports whether a member's entry describes its running process; see [gossip.Pool.Verify]. It may be nil.
-	Verify func(m *gossip.Member) bool
-	// Locate reports at which address a member's agent runs; see [gossip.Pool.Locate]. It may be nil.
-	Locate func(m *gossip.Member, other netip.Addr) gossip.Location
-
-	Raft Raft
-	// Acknowledged returns the index of the last log entry that each follower has acknowledged in
-	// this term. It may be nil.
-	Acknowledged func() map[string]uint64
-	// HashAt returns a server's state hash at a Raft index. If it is nil, the leader's own hash is
-	// taken as correct.
-	HashAt func(ctx context.Context, id string, index uint64) (mvcc.Hash, error)
 	// Autopilot holds the latest report on the health of the servers.
 	Autopilot *Autopilot
-	// Leaving is closed once this server is about to leave the cluster. It may be nil.
+	// Leaving is closed once this server is about to leave the cluster.
 	Leaving <-chan struct{}
 	// Initial is the Autopilot configuration from the configuration files. It applies until an
 	// Autopilot configuration is stored in the replicated state.
 	Initial state.AutopilotConfig
-	// Stats fetches a server's status. Admit tells a server that started without Raft state that it
-	// has caught up, and may vote. nonce is that server's [ServerStats.Uninitialized].
-	Stats func(ctx context.Context, id string) (ServerStats, error)
-	Admit func(ctx context.Context, id, nonce string) error
-	// MayAdd returns an error if a server that has joined the pool must not be added to the Raft
-	// configuration, for example because it belongs to another cluster or does not report its
-	// cluster.
-	MayAdd func(ctx context.Context, id string) error
-	// MayRemove returns an error if the removal of a server from the Raft configuration would cost
-	// the quorum. If it is nil, the leader removes no server.
-	MayRemove func(ctx context.Context, id string) error
-	// Outdated returns an error if a running server's release cannot apply the Raft log, for
-	// example after a downgrade. If it is nil, no server counts as outdated.
-	Outdated func(id string) error
-	// Address returns the RPC address of the server with the ID.
-	Address func(id string) string
-	// ForceLeave marks a failed gossip member as left.
-	ForceLeave func(ctx context.Context, name string) error
-	// Pruned reports whether a server was forced to leave and is no longer listed. It may be nil.
-	Pruned func(id string) bool
-	// AnnounceForgotten tells the named members that the catalog had lost their nodes, so that their
-	// agents register their services and checks again. It may be nil.
-	AnnounceForgotten func(names []string) error
-	// Check returns the command that makes other servers compare their state hash with this
-	// server's. It returns nil while this server's state is known to have diverged.
-	Check func() *state.CheckHash
-	// MayPropose reports whether all live servers support a protocol version.
-	MayPropose func(version int) bool
+	// DisableCoordinates keeps the leader from storing network coordinates.
+	DisableCoordinates bool
 
-	// Coordinates returns the network coordinates that gossip has measured. If it is nil, no
-	// coordinates are stored.
-	Coordinates func() []catalog.Coordinate
-
-	// Sessions holds the deadlines of sessions. If it is nil, no session expires.
-	Sessions *Sessions
-	// ZooKeeperSessions holds the deadlines of ZooKeeper sessions. If it is nil, none of them
-	// expires.
+	// Sessions and ZooKeeperSessions hold the deadlines of the two kinds of sessions.
+	Sessions          *Sessions
 	ZooKeeperSessions *deadline.Tracker[znode.SessionRef]
 	// ContainerCheckInterval is the minimum time for which a container znode must be empty before
 	// it is deleted.
 	ContainerCheckInterval time.Duration
-	// Room returns how many more bytes of data the servers can store. It may be nil.
-	Room func() int64
-	Etcd Etcd
+	Etcd                   Etcd
 
 	// Access holds the dependencies of the ACL tasks. It is nil if ACLs are disabled.
 	Access *Access
-
-	// Took records the time since began in the named metric. It may be nil.
-	Took func(metric string, began time.Time)
 
 	progress   map[string]progress // from the last Autopilot round, by server ID
 	isolation  isolation           // used by reconcileMembers only
@@ -187,11 +121,9 @@ type Deps struct {
 	whereabouts map[string]whereabouts
 }
 
-// measure records the time since began in the named metric.
-func (d *Deps) measure(metric string, began time.Time) {
-	if d.Took != nil {
-		d.Took(metric, began)
-	}
+// Apply proposes a command of a leader task, and waits until it is applied.
+func (d *Deps) Apply(ctx context.Context, cmd any) error {
+	return d.Replica.ApplyOwn(ctx, mvcc.WriteOptions{Origin: mvcc.Origin{Node: d.Self.Load().Name, Endpoint: "leader"}}, cmd)
 }
 
 // pastOrphanGrace reports whether this server has been the leader for at least [OrphanGrace], by
@@ -200,7 +132,7 @@ func (d *Deps) pastOrphanGrace() bool { return time.Since(d.began) >= OrphanGrac
 
 // Run runs all leader tasks until ctx is canceled, and returns once they have stopped.
 func Run(ctx context.Context, d Deps) error {
-	d.began, d.epoch = time.Now(), d.View().Epoch()
+	d.began, d.epoch = time.Now(), d.Machine.View().Epoch()
 	d.seen = map[string]bool{}
 	var tasks sync.WaitGroup
 	tasks.Go(func() { d.reconcileMembers(ctx) })

@@ -3,13 +3,9 @@ package leader
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"maps"
-	"net/netip"
 	"reflect"
 	"slices"
-	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,150 +16,16 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
 )
 
-// world is the fake environment of the leader tasks: a member list, and a state machine that
-// applies commands immediately.
-type world struct {
-	t       *testing.T
-	machine *state.Machine
-
-	mu       sync.Mutex // guards all following fields
-	watchers []chan struct{}
-	members  []gossip.Member
-	self     catalog.Node
-	index    uint64
-	commands []any
-	told     []string // the members that were told of their lost nodes
-	fail     error    // what Apply returns, if it is not nil
-	log      strings.Builder
-}
-
-// Write collects log output.
-func (w *world) Write(b []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.log.Write(b)
-}
-
-// logged returns all log output so far.
-func (w *world) logged() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.log.String()
-}
-
-func (w *world) Members() []gossip.Member {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.members
-}
-
-func (w *world) Subscribe() (<-chan struct{}, func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	changed := make(chan struct{}, 1)
-	w.watchers = append(w.watchers, changed)
-	return changed, func() {}
-}
-
-func (w *world) apply(ctx context.Context, cmd any) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.commands = append(w.commands, cmd)
-	if w.fail != nil {
-		return w.fail
-	}
-	data, err := state.Encode(cmd, time.Now().UnixMilli(), mvcc.Origin{})
-	if err != nil {
-		return err
-	}
-	w.index++
-	result := w.machine.Apply(&raft.Log{Index: w.index, Term: 1, Type: raft.LogCommand, Data: data}).(state.Result)
-	if result.Err != nil {
-		return result.Err
-	}
-	return nil
-}
-
-// do applies a command as if a client had sent it, so that took does not return it.
-func (w *world) do(cmd any) {
-	w.t.Helper()
-	if err := w.apply(context.Background(), cmd); err != nil {
-		w.t.Fatal(err)
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.commands = w.commands[:len(w.commands)-1]
-}
-
-// failWith makes every command fail from now on, or none if err is nil.
-func (w *world) failWith(err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.fail = err
-}
-
-func (w *world) deps() Deps {
-	return Deps{
-		Pool: w, Self: w.node1, View: w.machine.View, Apply: w.apply,
-		Now: time.Now, Logger: slog.New(slog.DiscardHandler),
-		AnnounceForgotten: func(names []string) error {
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.told = append(w.told, names...)
-			return nil
-		},
-	}
-}
-
-// node1 is the leader's node.
-func (w *world) node1() catalog.Node {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.self
-}
-
-// took returns the commands that the leader has proposed since the previous call.
-func (w *world) took() []any {
-	synctest.Wait()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	c := w.commands
-	w.commands = nil
-	return c
-}
-
-func member(name, role string, status gossip.Status) gossip.Member {
-	id := map[string]string{"s1": "00000000-0000-4000-8000-000000000001", "s2": "00000000-0000-4000-8000-000000000002", "c1": "00000000-0000-4000-8000-000000000003"}[name]
-	return gossip.Member{
-		Name: name, ID: id, Addr: netip.MustParseAddr("192.0.2." + name[1:]), Port: 8301, Status: status,
-		Tags: map[string]string{"role": role, "port": "8300", "raft_vsn": "3", "build": "1.2.3:abcdef01"},
-	}
-}
-
-// newWorld returns a world whose only member is the leader s1.
-func newWorld(t *testing.T) *world {
-	s1 := member("s1", gossip.RoleServer, gossip.Alive)
-	return &world{
-		t: t, machine: state.NewMachine(), members: []gossip.Member{s1},
-		self: catalog.Node{
-			ID: s1.ID, Name: "s1", Address: "192.0.2.1",
-			TaggedAddresses: map[string]string{"lan": "192.0.2.1", "wan": "198.51.100.1"}, Meta: map[string]string{"rack": "r1"},
-		},
-	}
-}
-
 // inTestTime runs the leader tasks in virtual time while check runs, and verifies that they stop
-// when their context is canceled.
+// when their context is canceled. The state already has the settings that a first leader stores.
 func inTestTime(t *testing.T, check func(t *testing.T, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
+		w.do(&state.SetAutopilot{})
+		w.do(&state.RecordProtocol{Version: state.BaseVersion})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- Run(ctx, w.deps()) }()
@@ -180,35 +42,6 @@ func inTestTime(t *testing.T, check func(t *testing.T, w *world)) {
 			t.Error("the duties go on")
 		}
 	})
-}
-
-// change replaces the members and lets the leader see it.
-func (w *world) change(members ...gossip.Member) {
-	w.mu.Lock()
-	w.members = members
-	for _, changed := range w.watchers {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	}
-	w.mu.Unlock()
-	synctest.Wait()
-}
-
-func (w *world) node(name string) *catalog.NodeDetail {
-	detail, _ := w.machine.View().Catalog.NodeServices(&catalog.NodeServices{Node: name}, nil)
-	return detail
-}
-
-func (w *world) liveness(name string) *health.Check {
-	checks, _ := w.machine.View().Health.NodeChecks(&health.NodeChecks{Node: name}, nil)
-	for _, c := range checks {
-		if c.ID == health.SerfHealth {
-			return c
-		}
-	}
-	return nil
 }
 
 func TestLeaderRegistersItself(t *testing.T) {
@@ -312,9 +145,9 @@ func TestLeaderRepairsWhatSomebodyChanged(t *testing.T) {
 func TestLeaderFollowsItsOwnMetadata(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		w.took()
-		w.mu.Lock()
-		w.self.Meta = map[string]string{"rack": "r2"}
-		w.mu.Unlock()
+		changed := w.self
+		changed.Meta = map[string]string{"rack": "r2"}
+		w.current.Store(&changed)
 		time.Sleep(ReconcileInterval)
 		synctest.Wait()
 		if got := w.node("s1").Node.Meta; got["rack"] != "r2" || len(w.took()) != 1 {
@@ -676,7 +509,7 @@ func TestLeaderKeepsANodeThatItsAgentHasJustWritten(t *testing.T) {
 	w, s2 := newWorld(t), member("s2", gossip.RoleServer, gossip.Alive)
 	own := catalog.Node{ID: s2.ID, Name: s2.Name, Address: s2.Addr.String(), Meta: map[string]string{"rack": "r2"}}
 	d := w.deps()
-	d.Apply = func(ctx context.Context, cmd any) error {
+	w.propose = func(ctx context.Context, cmd any) error {
 		w.do(&health.Register{Registration: catalog.Registration{Node: own}})
 		return w.apply(ctx, cmd)
 	}

@@ -64,9 +64,9 @@ func (d *Deps) settleAddresses(ctx context.Context) (pending int, err error) {
 // nodeOfAgent returns the catalog node that has a member's name and ID, or nil. It also returns nil
 // for a shared node, and for the leader's own node, which the leader writes with all its fields.
 func (d *Deps) nodeOfAgent(m *gossip.Member) *catalog.Node {
-	view := d.View()
+	view := d.Machine.View()
 	n, _ := view.Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil)
-	if n == nil || n.ID != m.ID || catalog.SameName(m.Name, d.Self().Name) || view.Shared.Has(m.Name) {
+	if n == nil || n.ID != m.ID || catalog.SameName(m.Name, d.Self.Load().Name) || view.Shared.Has(m.Name) {
 		return nil
 	}
 	return n
@@ -78,8 +78,8 @@ func (d *Deps) nodeOfAgent(m *gossip.Member) *catalog.Node {
 func (d *Deps) settleAddress(ctx context.Context, m *gossip.Member, n *catalog.Node, w *whereabouts) error {
 	found := gossip.AtListedAddress
 	inCatalog, err := netip.ParseAddr(n.Address)
-	if err == nil && d.Locate != nil {
-		found = d.Locate(m, inCatalog)
+	if err == nil {
+		found = d.Pool.Locate(m, inCatalog)
 	}
 	isKnownMove := w.movedTo == inCatalog
 	// Lost pings do not undo a move that earlier pings have shown. If the agent has really stopped,
@@ -96,7 +96,7 @@ func (d *Deps) settleAddress(ctx context.Context, m *gossip.Member, n *catalog.N
 		return nil
 	}
 	w.movedTo = netip.Addr{}
-	isSilent := found == gossip.Nowhere && d.Listens != nil && !d.Listens(m.Name)
+	isSilent := found == gossip.Nowhere && !d.Pool.Listens(m.Name)
 	switch now := d.nodeOfAgent(m); {
 	case now == nil || now.ModifyIndex != n.ModifyIndex:
 		return nil // the node has changed during the pings
@@ -144,7 +144,7 @@ func (d *Deps) completeMove(ctx context.Context, m *gossip.Member, n *catalog.No
 // endSessionsBefore ends the sessions that a failure of the node would end, if they were created
 // before the given index. Their holders may have died with the former host.
 func (d *Deps) endSessionsBefore(ctx context.Context, node string, index uint64) error {
-	sessions, _ := d.View().Sessions.List(&session.List{Node: node}, nil)
+	sessions, _ := d.Machine.View().Sessions.List(&session.List{Node: node}, nil)
 	var errs []error
 	for _, s := range sessions {
 		if s.CreateIndex < index && slices.Contains(slices.Collect(s.Linked()), health.SerfHealth) {

@@ -28,13 +28,13 @@ func newMoveScene(t *testing.T) *moveScene {
 	s := &moveScene{world: newWorld(t)}
 	s.members = append(s.members, member("c1", gossip.RoleClient, gossip.Alive))
 	d := s.deps()
-	d.Locate = func(*gossip.Member, netip.Addr) gossip.Location {
+	s.locate = func(*gossip.Member, netip.Addr) gossip.Location {
 		if act := s.duringPings.Swap(nil); act != nil {
 			(*act)()
 		}
 		return gossip.Location(s.found.Load())
 	}
-	d.Listens = func(string) bool { return !s.deaf.Load() }
+	s.listens = func(string) bool { return !s.deaf.Load() }
 	go func() { _ = Run(t.Context(), d) }()
 	synctest.Wait()
 	s.createSession("a")

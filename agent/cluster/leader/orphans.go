@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -17,7 +18,7 @@ import (
 // the lowercase names of the current members.
 func (d *Deps) removeOrphans(ctx context.Context, members map[string]bool) error {
 	var errs []error
-	view := d.View()
+	view := d.Machine.View()
 	if view.Epoch() != d.epoch {
 		d.epoch, d.restoredAt = view.Epoch(), time.Now()
 	}
@@ -42,11 +43,11 @@ func (d *Deps) removeOrphans(ctx context.Context, members map[string]bool) error
 // removes the whole node, unless the node has other instances or sessions, for which its agent may
 // return.
 func (d *Deps) removeLostServer(ctx context.Context, view *state.View, node string) error {
-	if d.Raft == nil || view.Catalog.Instance(node, catalog.ServerService) == nil {
+	if view.Catalog.Instance(node, catalog.ServerService) == nil {
 		return nil
 	}
 	detail, _ := view.Catalog.NodeServices(&catalog.NodeServices{Node: node}, nil)
-	if slices.ContainsFunc(d.Raft.Servers(), func(s RaftServer) bool { return lettercase.Equal(s.ID, detail.Node.ID) }) {
+	if slices.ContainsFunc(d.Raft.Peers(), func(s consensus.Peer) bool { return lettercase.Equal(s.ID, detail.Node.ID) }) {
 		return nil
 	}
 	d.seen[lettercase.Lower(node)] = true // a returning agent is then told to register again

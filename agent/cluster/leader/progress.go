@@ -22,15 +22,12 @@ func (p progress) stalledAt(commit uint64) bool { return commit == p.committed &
 // previous round, and it has acknowledged or applied none since. The length of a server's log would
 // prove nothing, because that log may conflict with the leader's.
 func (d *Deps) findStuck(stats map[string]ServerStats) map[string]string {
-	var acknowledged map[string]uint64
-	if d.Acknowledged != nil {
-		acknowledged = d.Acknowledged()
-	}
-	offered, stuck, round := stats[d.Self().ID].LastIndex, map[string]string{}, map[string]progress{}
+	followers := d.Raft.FollowerProgress()
+	offered, stuck, round := stats[d.Self.Load().ID].LastIndex, map[string]string{}, map[string]progress{}
 	for id, s := range stats {
 		now, before := progress{acknowledged: offered, offered: offered, applied: s.Applied, committed: s.Commit, trouble: s.Trouble}, d.progress[id]
-		if index, ok := acknowledged[id]; ok {
-			now.acknowledged = index
+		if follower, ok := followers[id]; ok {
+			now.acknowledged = follower.Match
 		}
 		switch {
 		case now.trouble != "":

@@ -1,21 +1,18 @@
 package leader
 
 import (
-	"log/slog"
 	"strings"
 	"testing"
 
-	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/agent/consensus"
 )
 
 // A follower that rejects the leader's entries must count as stuck, although it reports no trouble
 // and has applied its whole log.
 func TestServerThatAcknowledgesNothingIsStuck(t *testing.T) {
-	d := &Deps{
-		Autopilot: new(Autopilot), Logger: slog.New(slog.DiscardHandler),
-		Self:         func() catalog.Node { return catalog.Node{ID: "leader"} },
-		Acknowledged: func() map[string]uint64 { return map[string]uint64{"stuck": 5, "current": 6} },
-	}
+	w := newWorld(t)
+	w.self.ID, w.servers.progress = "leader", map[string]consensus.Progress{"stuck": {Match: 5}, "current": {Match: 6}}
+	d := w.deps()
 	stats := map[string]ServerStats{"leader": {LastIndex: 6}, "stuck": {LastIndex: 6}, "current": {LastIndex: 6}}
 	if first := d.findStuck(stats); first["stuck"] != "" {
 		t.Errorf("before it had a round's time: %q", first)
@@ -26,7 +23,9 @@ func TestServerThatAcknowledgesNothingIsStuck(t *testing.T) {
 }
 
 func TestLeaderThatCommitsNothingIsStalled(t *testing.T) {
-	d := &Deps{Autopilot: new(Autopilot), Logger: slog.New(slog.DiscardHandler), Self: func() catalog.Node { return catalog.Node{ID: "leader"} }}
+	w := newWorld(t)
+	w.self.ID = "leader"
+	d := w.deps()
 	for _, round := range []struct {
 		name         string
 		commit, last uint64

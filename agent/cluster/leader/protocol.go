@@ -11,7 +11,7 @@ import (
 // support it. After that, all commands of that version are accepted even while some server is
 // absent and its version is unknown.
 func (d *Deps) recordProtocol(ctx context.Context) error {
-	if d.MayPropose == nil || d.View().Protocol() >= state.BaseVersion || !d.MayPropose(state.BaseVersion) {
+	if d.Machine.View().Protocol() >= state.BaseVersion || !d.Versions.MayPropose(state.BaseVersion) {
 		return nil
 	}
 	err := d.Apply(ctx, &state.RecordProtocol{Version: state.BaseVersion})

@@ -35,7 +35,7 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 	changed, cancel := d.Pool.Subscribe()
 	defer cancel()
 	for {
-		replaced := d.View().Gone()
+		replaced := d.Machine.View().Gone()
 		wait, err := step()
 		if err != nil {
 			if ctx.Err() != nil {
@@ -73,28 +73,28 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 // have noticed, for example if only its outgoing packets were lost. reconcile therefore tells that
 // agent to register again.
 func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
-	defer d.measure("leader.reconcile", time.Now())
+	defer d.Metrics.Took("leader.reconcile", time.Now())
 	errs := []error{d.initAutopilotConfig(ctx), d.recordProtocol(ctx)}
 	moving, err := d.settleAddresses(ctx) // its pings take time, so the members are read afterwards
 	errs = append(errs, err)
-	members := map[string]bool{lettercase.Lower(d.Self().Name): true}
+	members := map[string]bool{lettercase.Lower(d.Self.Load().Name): true}
 	living := map[string]bool{}
 	all := d.Pool.Members()
 	for _, m := range all {
 		living[lettercase.Lower(m.Name)] = living[lettercase.Lower(m.Name)] || m.Status == gossip.Alive
 	}
-	first, empty := len(d.seen) == 0, !d.hasLiveness(d.Self().Name)
+	first, empty := len(d.seen) == 0, !d.hasLiveness(d.Self.Load().Name)
 	updates := make([]memberUpdate, 0, len(all))
 	var suspects, returning []gossip.Member
 	for _, m := range all {
 		name := lettercase.Lower(m.Name)
 		isNew := empty || (!first && !d.seen[name])
 		members[name], d.seen[name] = true, true
-		d.meet(m.ID)
+		d.Autopilot.Meet(m.ID)
 		if m.Status != gossip.Alive && living[name] {
 			continue // a live member has this name in different case
 		}
-		if d.View().Shared.Has(m.Name) {
+		if d.Machine.View().Shared.Has(m.Name) {
 			continue // a shared node belongs to no single agent
 		}
 		if d.hasMoved(&m) {
@@ -119,8 +119,8 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 		}
 		errs = append(errs, u.err)
 	}
-	if len(forgotten) > 0 && d.AnnounceForgotten != nil {
-		errs = append(errs, d.AnnounceForgotten(forgotten))
+	if len(forgotten) > 0 {
+		errs = append(errs, d.Cluster.AnnounceForgotten(forgotten))
 	}
 	errs = append(errs, d.removeOrphans(ctx, members))
 	back := make(chan []memberUpdate, 1)
@@ -155,16 +155,8 @@ func (d *Deps) applyUpdates(ctx context.Context, updates []memberUpdate) {
 	group.Wait()
 }
 
-// meet tells Autopilot, if there is one, that a node ID belongs to a current or former gossip
-// member; see [Autopilot.Meet].
-func (d *Deps) meet(id string) {
-	if d.Autopilot != nil {
-		d.Autopilot.Meet(id)
-	}
-}
-
 func (d *Deps) reconcileMember(ctx context.Context, m *gossip.Member) error {
-	defer d.measure("leader.reconcileMember", time.Now())
+	defer d.Metrics.Took("leader.reconcileMember", time.Now())
 	switch m.Status {
 	case gossip.Alive:
 		return d.memberAlive(ctx, m)
@@ -189,7 +181,7 @@ func (d *Deps) memberAlive(ctx context.Context, m *gossip.Member) error {
 	if err := d.releaseName(ctx, m); err != nil {
 		return err
 	}
-	if service == nil && d.View().Catalog.Instance(m.Name, catalog.ServerService) != nil {
+	if service == nil && d.Machine.View().Catalog.Instance(m.Name, catalog.ServerService) != nil {
 		if err := d.Apply(ctx, &catalog.Deregister{Node: m.Name, ServiceID: catalog.ServerService}); err != nil {
 			return err
 		}
@@ -202,7 +194,7 @@ func (d *Deps) memberAlive(ctx context.Context, m *gossip.Member) error {
 
 // hasLiveness reports whether a node has a serfHealth check, with any status.
 func (d *Deps) hasLiveness(node string) bool {
-	checks, _ := d.View().Health.NodeChecks(&health.NodeChecks{Node: node}, nil)
+	checks, _ := d.Machine.View().Health.NodeChecks(&health.NodeChecks{Node: node}, nil)
 	return slices.ContainsFunc(checks, func(c *health.Check) bool { return c.ID == health.SerfHealth })
 }
 
@@ -211,7 +203,7 @@ func (d *Deps) hasLiveness(node string) bool {
 // as failed. It returns an error instead if that agent is still alive under the same name in
 // different case.
 func (d *Deps) releaseName(ctx context.Context, m *gossip.Member) error {
-	view := d.View()
+	view := d.Machine.View()
 	n, _ := view.Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil)
 	if n == nil || n.ID == "" || m.ID == "" || lettercase.Equal(n.ID, m.ID) {
 		return nil
@@ -231,7 +223,7 @@ func (d *Deps) releaseName(ctx context.Context, m *gossip.Member) error {
 	// The member m has replaced the node with the ID n.ID. Record that ID as a former member, so
 	// that Autopilot need not wait for the old server to return, even if another server was the
 	// leader when it disappeared.
-	d.meet(n.ID)
+	d.Autopilot.Meet(n.ID)
 	gone := *m
 	gone.ID = n.ID
 	return d.memberFailed(ctx, &gone)
@@ -240,7 +232,7 @@ func (d *Deps) releaseName(ctx context.Context, m *gossip.Member) error {
 // memberFailed sets the serfHealth check of a member's node to critical. It keeps the node's
 // services and other checks.
 func (d *Deps) memberFailed(ctx context.Context, m *gossip.Member) error {
-	if n, _ := d.View().Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil); n == nil {
+	if n, _ := d.Machine.View().Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil); n == nil {
 		return nil // the node was deregistered; do not recreate it
 	}
 	return d.write(ctx, m, nil, liveness(m.Name, health.Critical, health.SerfFailed))
@@ -258,7 +250,7 @@ func (d *Deps) write(ctx context.Context, m *gossip.Member, service *catalog.Ser
 	}
 	// If the node is missing, only create it, and do not overwrite it. The node's agent may
 	// register a more complete version that enters the log before this command.
-	has, _ := d.View().Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil)
+	has, _ := d.Machine.View().Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil)
 	r.SkipNodeUpdate = has == nil || d.nodeMatches(has, &r.Node)
 	if has != nil && r.SkipNodeUpdate && d.isRegistered(r) {
 		return nil
@@ -269,10 +261,10 @@ func (d *Deps) write(ctx context.Context, m *gossip.Member, service *catalog.Ser
 // memberLeft deregisters the node of a member that has left, with its services and checks. The
 // leader never deregisters its own node.
 func (d *Deps) memberLeft(ctx context.Context, m *gossip.Member) error {
-	if catalog.SameName(m.Name, d.Self().Name) {
+	if catalog.SameName(m.Name, d.Self.Load().Name) {
 		return nil
 	}
-	view := d.View()
+	view := d.Machine.View()
 	if n, _ := view.Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil); n == nil {
 		return nil
 	}
@@ -284,8 +276,8 @@ func (d *Deps) memberLeft(ctx context.Context, m *gossip.Member) error {
 func (d *Deps) nodeOf(m *gossip.Member) catalog.Node {
 	// Use the leader's own node only if the ID matches too. A member with the leader's name and
 	// another ID stands for an earlier node, which a restored snapshot can contain.
-	if self := d.Self(); catalog.SameName(m.Name, self.Name) && (m.ID == "" || lettercase.Equal(m.ID, self.ID)) {
-		return self
+	if self := d.Self.Load(); catalog.SameName(m.Name, self.Name) && (m.ID == "" || lettercase.Equal(m.ID, self.ID)) {
+		return *self
 	}
 	return catalog.Node{ID: m.ID, Name: m.Name, Address: m.Addr.String()}
 }
@@ -293,7 +285,7 @@ func (d *Deps) nodeOf(m *gossip.Member) catalog.Node {
 // nodeMatches reports whether has, the node in the catalog, matches n in ID and name. The address
 // is left to [Deps.settleAddresses]. For the leader's own node, all fields must match.
 func (d *Deps) nodeMatches(has, n *catalog.Node) bool {
-	if catalog.SameName(n.Name, d.Self().Name) {
+	if catalog.SameName(n.Name, d.Self.Load().Name) {
 		return has.Equal(n)
 	}
 	return has.ID == n.ID && has.Name == n.Name
@@ -302,7 +294,7 @@ func (d *Deps) nodeMatches(has, n *catalog.Node) bool {
 // isRegistered reports whether the catalog already has the service instance and the checks of r, so
 // that no command is needed.
 func (d *Deps) isRegistered(r *health.Register) bool {
-	view := d.View()
+	view := d.Machine.View()
 	detail, _ := view.Catalog.NodeServices(&catalog.NodeServices{Node: r.Node.Name}, nil)
 	if detail == nil {
 		return false

@@ -13,7 +13,7 @@ import (
 // the catalog has its node as failed. Gossip alone is not enough, because an agent whose advertised
 // address is unreachable still announces itself as alive in each state exchange.
 func (d *Deps) isReturning(m *gossip.Member) bool {
-	return m.Status == gossip.Alive && d.Reach != nil && !d.isPassing(m.Name) && d.hasLiveness(m.Name) && !catalog.SameName(m.Name, d.Self().Name)
+	return m.Status == gossip.Alive && !d.isPassing(m.Name) && d.hasLiveness(m.Name) && !catalog.SameName(m.Name, d.Self.Load().Name)
 }
 
 // awaitsSync reports whether a member's node must stay failed because the member has
@@ -32,19 +32,16 @@ func (d *Deps) readmit(ctx context.Context, returning []gossip.Member) (back []m
 		for i, m := range chunk {
 			names[i] = m.Name
 		}
-		reached := d.Reach(ctx, names)
+		reached := d.Inspector.Reach(ctx, names)
 		var members sync.WaitGroup
 		for _, m := range chunk {
 			members.Go(func() {
-				responds := reached[m.Name] || (d.Listens != nil && d.Listens(m.Name))
-				if responds && d.Verify != nil {
-					// Make sure that m describes the running process. A server that has just
-					// started can learn the tags of a process that has since crashed and restarted.
-					// Those tags lack gossip.UnsyncedTag, so the node would return with outdated
-					// check results.
-					responds = d.Verify(&m)
-				}
-				if responds {
+				// An accepted connection is enough where pings are blocked or slow.
+				responds := reached[m.Name] || d.Pool.Listens(m.Name)
+				// Make sure that m describes the running process. A server that has just started
+				// can learn the tags of a process that has since crashed and restarted. Those tags
+				// lack gossip.UnsyncedTag, so the node would return with outdated check results.
+				if responds && d.Pool.Verify(&m) {
 					err := d.reconcileMember(ctx, &m)
 					mu.Lock()
 					defer mu.Unlock()

@@ -26,10 +26,10 @@ func TestOnlyRespondingMembersReturn(t *testing.T) {
 		}
 		var repaired atomic.Bool
 		d := w.deps()
-		d.Crashed = func(string) bool { return true }
-		d.Listens = func(name string) bool { return name == "c11" }
-		d.Verify = func(m *gossip.Member) bool { return m.Name != "c12" || repaired.Load() }
-		d.Reach = func(_ context.Context, names []string) map[string]bool {
+		w.crashed = func(string) bool { return true }
+		w.listens = func(name string) bool { return name == "c11" }
+		w.verify = func(m *gossip.Member) bool { return m.Name != "c12" || repaired.Load() }
+		w.reach = func(_ context.Context, names []string) map[string]bool {
 			reached := map[string]bool{}
 			for _, name := range names[:min(len(names), MaxReach)] {
 				reached[name] = name != "c11" && (name != "c10" || repaired.Load())
@@ -117,9 +117,8 @@ func TestMemberRejoinsWhileItsFailureIsConfirmed(t *testing.T) {
 			}
 			responses := make(chan bool)
 			d := w.deps()
-			d.Crashed = func(string) bool { return false }
-			d.Reach = func(context.Context, []string) map[string]bool { return map[string]bool{"c1": <-responses} }
-			d.Verify = func(*gossip.Member) bool { return false } // a failure stays visible
+			w.reach = func(context.Context, []string) map[string]bool { return map[string]bool{"c1": <-responses} }
+			w.verify = func(*gossip.Member) bool { return false } // a failure stays visible
 			go func() { _ = Run(t.Context(), d) }()
 			defer close(responses)
 			announce(gossip.Alive)

@@ -20,7 +20,7 @@ func TestManyMembersAreRegisteredConcurrently(t *testing.T) {
 			w.members = append(w.members, m)
 		}
 		d := w.deps()
-		d.Apply = func(ctx context.Context, cmd any) error {
+		w.propose = func(ctx context.Context, cmd any) error {
 			time.Sleep(commit)
 			return w.apply(ctx, cmd)
 		}

@@ -1,38 +1,22 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"time"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/internal/incident"
 )
-
-// Raft reads and changes the Raft configuration. Servers are identified by their node IDs.
-type Raft interface {
-	Servers() []RaftServer
-	AddNonvoter(ctx context.Context, id string) error
-	AddVoter(ctx context.Context, id string) error
-	DemoteVoter(ctx context.Context, id string) error
-	RemoveServer(ctx context.Context, id string) error
-}
-
-// RaftServer is a server in the Raft configuration.
-type RaftServer struct {
-	ID    string
-	Voter bool
-}
 
 // watchServers keeps the Raft configuration consistent with the gossip members. It reconciles at
 // the start, after each change of the members, and periodically. It is separate from
 // reconcileMembers, so that an unresponsive server does not delay updates of the catalog.
 func (d *Deps) watchServers(ctx context.Context) {
-	if d.Raft == nil {
-		return
-	}
 	// These maps hold the reason that was last logged for each server that cannot be added
 	// (rejected) or removed (waiting) yet, so that a reason is not logged twice.
 	rejected, waiting := map[string]string{}, map[string]string{}
@@ -48,8 +32,8 @@ func (d *Deps) watchServers(ctx context.Context) {
 // addServers adds each live server that belongs to this cluster to the Raft configuration, as a
 // non-voter.
 func (d *Deps) addServers(ctx context.Context, rejected map[string]string) error {
-	inRaft := map[string]bool{d.Self().ID: true}
-	for _, s := range d.Raft.Servers() {
+	inRaft := map[string]bool{d.Self.Load().ID: true}
+	for _, s := range d.Raft.Peers() {
 		inRaft[s.ID] = true
 	}
 	var errs []error
@@ -76,16 +60,16 @@ func (d *Deps) removeServers(ctx context.Context, waiting map[string]string) err
 	clear(waiting)
 	members := d.serverMembers()
 	var errs []error
-	for _, s := range d.Raft.Servers() {
+	for _, s := range d.Raft.Peers() {
 		m := members[s.ID]
 		var outdated error
-		if m.Status == gossip.Alive && d.Outdated != nil {
-			outdated = d.Outdated(s.ID)
+		if m.Status == gossip.Alive {
+			outdated = d.Versions.Outdated(s.ID)
 		}
-		if s.ID == d.Self().ID || (outdated == nil && !d.hasLeft(s.ID, m.Status)) {
+		if s.ID == d.Self.Load().ID || (outdated == nil && !d.hasLeft(s.ID, m.Status)) {
 			continue
 		}
-		if err := d.mayRemove(ctx, s.ID); err != nil {
+		if err := d.Removals.Check(ctx, s.ID); err != nil {
 			waiting[s.ID] = err.Error()
 			if waiting[s.ID] != logged[s.ID] {
 				d.Logger.Warn("the removal of a server waits until the other voters have a quorum", "id", s.ID, "reason", err)
@@ -97,7 +81,7 @@ func (d *Deps) removeServers(ctx context.Context, waiting map[string]string) err
 		} else {
 			d.Logger.Info("removing a server that left", "server", m.Name, "id", s.ID)
 		}
-		errs = append(errs, d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, s.ID) }))
+		errs = append(errs, d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Removals.Remove(ctx, s.ID) }))
 	}
 	return errors.Join(errs...)
 }
@@ -118,15 +102,7 @@ func (d *Deps) serverMembers() map[string]gossip.Member {
 
 // hasLeft reports whether the server with the given ID and gossip status has left or was pruned.
 func (d *Deps) hasLeft(id string, status gossip.Status) bool {
-	return status == gossip.Left || (d.Pruned != nil && d.Pruned(id))
-}
-
-// mayRemove calls [Deps].MayRemove, if there is one.
-func (d *Deps) mayRemove(ctx context.Context, id string) error {
-	if d.MayRemove == nil {
-		return errors.New("the leader cannot check the quorum")
-	}
-	return d.MayRemove(ctx, id)
+	return status == gossip.Left || d.Pool.Pruned(id)
 }
 
 // mayAdd reports whether a server that has joined the pool may be added to the Raft configuration.
@@ -134,7 +110,10 @@ func (d *Deps) mayRemove(ctx context.Context, id string) error {
 func (d *Deps) mayAdd(ctx context.Context, m *gossip.Member, rejected map[string]string) bool {
 	asking, cancel := context.WithTimeout(ctx, statsLimit)
 	defer cancel()
-	err := d.MayAdd(asking, m.ID)
+	err := cmp.Or(d.LoneRule.Err(), d.Versions.MayJoin(m.ID))
+	if err == nil {
+		err = d.Inspector.MayAdd(asking, m.ID)
+	}
 	if err == nil || ctx.Err() != nil {
 		delete(rejected, m.ID)
 		return err == nil
@@ -163,12 +142,11 @@ type ServerStats struct {
 	LastContact time.Duration
 	// Uninitialized is a nonce if the server started without Raft state, because it is new or has lost its
 	// data. Otherwise it is empty. Such a server votes in no election until the leader passes the
-	// nonce to [Deps].Admit.
+	// nonce to [Inspector].Admit.
 	Uninitialized string `json:"Fresh"`
 	// Full is true if the server's disk has no free space for writes.
 	Full bool
-	// Applied is the index of the last entry that the server's state machine has applied. Earlier
-	// releases report zero.
+	// Applied is the index of the last entry that the server's state machine has applied.
 	Applied uint64 `json:",omitempty"`
 	// Trouble explains why the server cannot replicate or serve the state. It is normally empty.
 	Trouble string `json:",omitempty"`
@@ -181,7 +159,7 @@ type ServerStats struct {
 
 // demoteFresh demotes the voters that have lost their Raft state. Autopilot promotes them again
 // once they have caught up.
-func (d *Deps) demoteFresh(ctx context.Context, servers []RaftServer, stats map[string]ServerStats) {
+func (d *Deps) demoteFresh(ctx context.Context, servers []consensus.Peer, stats map[string]ServerStats) {
 	for _, s := range servers {
 		if got, ok := stats[s.ID]; !ok || got.Uninitialized == "" || !s.Voter {
 			continue
@@ -198,7 +176,7 @@ func (d *Deps) demoteFresh(ctx context.Context, servers []RaftServer, stats map[
 func (d *Deps) promote(ctx context.Context, id string, stats ServerStats) error {
 	return d.withChangeLimit(ctx, func(ctx context.Context) error {
 		if stats.Uninitialized != "" {
-			if err := d.Admit(ctx, id, stats.Uninitialized); err != nil {
+			if err := d.Inspector.Admit(ctx, id, stats.Uninitialized); err != nil {
 				return fmt.Errorf("cannot admit server %s: %w", id, err)
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/session"
@@ -25,13 +24,12 @@ type expiring struct {
 // newExpiring creates the sessions "short" with a TTL of 10 s, "long" with a TTL of an hour, and
 // "ever" without a TTL.
 func newExpiring(t *testing.T) *expiring {
-	e := &expiring{world: &world{t: t, machine: state.NewMachine()}}
+	e := &expiring{world: newWorld(t)}
 	e.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}}})
 	for id, ttl := range map[string]string{"short": "10s", "long": "1h", "ever": ""} {
 		e.do(&session.Create{Session: session.Session{ID: id, Node: "n1", Behavior: session.Release, TTL: ttl}})
 	}
 	e.Deps = e.deps()
-	e.Deps.Sessions = &Sessions{}
 	e.lead()
 	return e
 }

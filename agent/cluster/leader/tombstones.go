@@ -18,13 +18,13 @@ func (d *Deps) reapTombstones(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		index := d.View().KV.Reapable(d.Now().UnixMilli() - kv.TombstoneTTL)
+		index := d.Machine.View().KV.Reapable(d.Now().UnixMilli() - kv.TombstoneTTL)
 		if index == 0 {
 			continue
 		}
 		began := time.Now()
 		err := d.Apply(ctx, &kv.Reap{Index: index})
-		d.measure("leader.reapTombstones", began)
+		d.Metrics.Took("leader.reapTombstones", began)
 		if err != nil && ctx.Err() == nil {
 			d.Logger.Warn("cannot reap KV tombstones", "error", err)
 		}

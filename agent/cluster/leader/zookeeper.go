@@ -16,9 +16,6 @@ const znodeReapInterval = time.Second
 
 // expireZooKeeperSessions ends the sessions that were not renewed within their timeout.
 func (d *Deps) expireZooKeeperSessions(ctx context.Context) {
-	if d.ZooKeeperSessions == nil {
-		return
-	}
 	expire(ctx, d, d.ZooKeeperSessions, "ZooKeeper sessions",
 		func(v *state.View, w *mvcc.Watch) iter.Seq2[znode.SessionRef, time.Duration] {
 			return v.Znodes.SessionTTLs(w)
@@ -33,7 +30,7 @@ func (d *Deps) reapZnodes(ctx context.Context) {
 	var searched time.Time
 	var empty map[znode.NodeRef]bool // the containers that were empty at the last search
 	for ; ctx.Err() == nil; w.Reset() {
-		if view := d.View(); !view.Znodes.HasReapCandidates(&w) {
+		if view := d.Machine.View(); !view.Znodes.HasReapCandidates(&w) {
 			w.Add(view.Gone())
 			w.Wait(ctx, nil)
 			continue
@@ -43,7 +40,7 @@ func (d *Deps) reapZnodes(ctx context.Context) {
 			continue
 		case <-time.After(znodeReapInterval):
 		}
-		tree, before, search := d.View().Znodes, empty, time.Since(searched) >= d.ContainerCheckInterval
+		tree, before, search := d.Machine.View().Znodes, empty, time.Since(searched) >= d.ContainerCheckInterval
 		if search {
 			searched, empty = time.Now(), map[znode.NodeRef]bool{}
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/incident"
@@ -37,11 +38,13 @@ type ClonePool interface {
 // An agent that the pool lists at another address therefore also asks a server to ping that address.
 type CloneCheck struct {
 	Pool ClonePool
-	// Call sends the request of the RPC FindOriginal to any server. It is nil on a server.
-	Call func(ctx context.Context, request []byte) ([]byte, error)
-	// RequestSync asks the agents with the given names to run an anti-entropy sync.
-	RequestSync func(names []string) error
-	Logger      *slog.Logger
+	// Servers sends an RPC to any server; see route.Router. It is nil on a server.
+	Servers interface {
+		Call(ctx context.Context, o mvcc.ReadOptions, m method.Method, body []byte) ([]byte, error)
+	}
+	// Cluster asks agents to run an anti-entropy sync.
+	Cluster interface{ AnnounceForgotten(names []string) error }
+	Logger  *slog.Logger
 
 	// original is the latest response of a server. It is nil before the first response, and points
 	// to the zero value if the server has found no original.
@@ -58,7 +61,7 @@ type originalRequest struct {
 // Err returns an error if a server reaches another agent with this agent's name. This agent must
 // not write to the catalog then.
 func (c *CloneCheck) Err(ctx context.Context) error {
-	if c.Call == nil || !c.Pool.ListedElsewhere() {
+	if c.Servers == nil || !c.Pool.ListedElsewhere() {
 		return nil
 	}
 	if c.original.Load() == nil {
@@ -80,7 +83,7 @@ func (c *CloneCheck) ask(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, cloneTimeout)
 	defer cancel()
 	request, _ := json.Marshal(originalRequest{c.Pool.Process(), c.isSuspended()}) // strings and numbers always encode
-	reply, err := c.Call(ctx, request)
+	reply, err := c.Servers.Call(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}, method.FindOriginal, request)
 	var at netip.AddrPort
 	if err == nil {
 		err = json.Unmarshal(reply, &at)
@@ -122,7 +125,7 @@ func (c *CloneCheck) Serve(_ context.Context, _ *rpc.QueryRequest, body []byte, 
 	}
 	at := c.Pool.FindOriginal(r.Process)
 	if at.IsValid() && !r.Suspended {
-		if err := c.RequestSync([]string{r.Name}); err != nil {
+		if err := c.Cluster.AnnounceForgotten([]string{r.Name}); err != nil {
 			return err
 		}
 	}

@@ -11,11 +11,33 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // clonePool is the gossip pool of both a client agent and its server.
-type clonePool struct{ listedElsewhere, responds, leadsHere atomic.Bool }
+type clonePool struct {
+	listedElsewhere, responds, leadsHere, outage atomic.Bool
+	calls, syncs                                 atomic.Int32
+}
+
+func (p *clonePool) AnnounceForgotten([]string) error {
+	p.syncs.Add(1)
+	return nil
+}
+
+// Call lets a server handle the request.
+func (p *clonePool) Call(ctx context.Context, _ mvcc.ReadOptions, _ method.Method, request []byte) (body []byte, err error) {
+	if p.calls.Add(1); p.outage.Load() {
+		return nil, errors.New("no server")
+	}
+	err = (&CloneCheck{Pool: p, Cluster: p}).Serve(ctx, nil, request, func(r rpc.Reply) error {
+		body = r.Body
+		return nil
+	})
+	return body, err
+}
 
 func (p *clonePool) Process() gossip.Process       { return gossip.Process{Name: "db"} }
 func (p *clonePool) ListedElsewhere() bool         { return p.listedElsewhere.Load() }
@@ -30,42 +52,28 @@ func (p *clonePool) FindOriginal(gossip.Process) (at netip.AddrPort) {
 
 func TestCloneCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var calls, syncs, resumes atomic.Int32
-		var outage atomic.Bool
+		var resumes atomic.Int32
 		pool := new(clonePool)
-		server := &CloneCheck{Pool: pool, RequestSync: func([]string) error {
-			syncs.Add(1)
-			return nil
-		}}
-		c := &CloneCheck{Pool: pool, Logger: slog.New(slog.DiscardHandler), Call: func(ctx context.Context, request []byte) (body []byte, err error) {
-			if calls.Add(1); outage.Load() {
-				return nil, errors.New("no server")
-			}
-			err = server.Serve(ctx, nil, request, func(r rpc.Reply) error {
-				body = r.Body
-				return nil
-			})
-			return body, err
-		}}
+		c := &CloneCheck{Pool: pool, Servers: pool, Cluster: pool, Logger: slog.New(slog.DiscardHandler)}
 		go c.Run(t.Context(), func() { resumes.Add(1) })
 		step := func(what string, flag *atomic.Bool, value, suspended bool, wantSyncs, wantResumes int32) {
 			t.Helper()
 			flag.Store(value)
 			time.Sleep(3*cloneInterval + time.Millisecond)
-			if err := c.Err(t.Context()); (err != nil) != suspended || syncs.Load() != wantSyncs || resumes.Load() != wantResumes {
-				t.Fatalf("when %s, the error is %v, with %d syncs of the original and %d of the clone", what, err, syncs.Load(), resumes.Load())
+			if err := c.Err(t.Context()); (err != nil) != suspended || pool.syncs.Load() != wantSyncs || resumes.Load() != wantResumes {
+				t.Fatalf("when %s, the error is %v, with %d syncs of the original and %d of the clone", what, err, pool.syncs.Load(), resumes.Load())
 			}
 		}
 		step("the pool lists the agent's own address", &pool.responds, true, false, 0, 0)
-		if calls.Load() != 0 {
+		if pool.calls.Load() != 0 {
 			t.Error("an ordinary agent has called a server")
 		}
 		if pool.listedElsewhere.Store(true); c.Err(t.Context()) == nil {
 			t.Error("the clone's first write does not wait for a server's response")
 		}
 		step("the original keeps running", &pool.responds, true, true, 1, 0)
-		step("no server responds", &outage, true, true, 1, 0)
-		outage.Store(false)
+		step("no server responds", &pool.outage, true, true, 1, 0)
+		pool.outage.Store(false)
 		step("the original is frozen", &pool.responds, false, false, 1, 1)
 		step("the original resumes", &pool.responds, true, true, 2, 1)
 		step("the clone gets the original's place", &pool.listedElsewhere, false, false, 2, 2)

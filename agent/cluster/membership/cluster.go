@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/cluster/witness"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/state"
@@ -50,8 +51,8 @@ type Registry interface {
 // Cluster tracks the ID of the cluster that this agent belongs to, and announces it in the agent's
 // gossip tags. The tags keep two clusters from merging into one gossip pool.
 type Cluster struct {
-	// MayAdopt reports whether a client agent may take a cluster ID as its own. It may be nil.
-	MayAdopt func(cluster string) bool
+	// Witness decides which cluster IDs a client agent may take as its own. It is nil on a server.
+	Witness *witness.Witness
 
 	name   string // this agent's node name
 	pool   *gossip.Pool
@@ -166,7 +167,7 @@ func (c *Cluster) chooseCluster(r Registry) {
 		if id == own {
 			return
 		}
-		if c.MayAdopt != nil && !c.MayAdopt(clusterText(id)) {
+		if !c.Witness.MayAdopt(clusterText(id)) {
 			continue
 		}
 		if found == ([16]byte{}) || bytes.Compare(id[:], found[:]) < 0 {

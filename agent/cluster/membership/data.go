@@ -2,11 +2,9 @@ package membership
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
-	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv"
@@ -14,8 +12,7 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// dataRequest is the body of a status request that also asks for [ServerStats.Data]. Earlier
-// releases ignore it.
+// dataRequest is the body of a status request that also asks for [ServerStats.Data].
 const dataRequest = "data"
 
 // DataSummary describes a server's data, so that an operator can compare two clusters.
@@ -65,21 +62,8 @@ func (i *Inspector) OwnData() ServerStats {
 // DataOutside returns the status of a server of another cluster, including the summary of its data.
 // The summary is missing if that server has another gossip key.
 func (i *Inspector) DataOutside(ctx context.Context, r gossip.ForeignServer) (ServerStats, error) {
-	if stats, err := i.fetchOutside(ctx, r, []byte(dataRequest)); err == nil {
+	if stats, err := i.Outside.status(ctx, r.ID, r.ServerAddress, []byte(dataRequest)); err == nil {
 		return stats, nil
 	}
-	return i.StatusOutside(ctx, r)
-}
-
-// StatusOutside returns the status of a server of another cluster.
-func (i *Inspector) StatusOutside(ctx context.Context, r gossip.ForeignServer) (ServerStats, error) {
-	return i.fetchOutside(ctx, r, nil)
-}
-
-func (i *Inspector) fetchOutside(ctx context.Context, r gossip.ForeignServer, request []byte) (out ServerStats, err error) {
-	body, err := i.CallOutside(ctx, r.ID, r.ServerAddress, method.Stats.Request(request))
-	if err == nil {
-		err = json.Unmarshal(body, &out)
-	}
-	return out, err
+	return i.Outside.status(ctx, r.ID, r.ServerAddress, nil)
 }

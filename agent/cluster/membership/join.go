@@ -26,11 +26,12 @@ const PhraseJoined = "Join cluster completed"
 type Joiner struct {
 	Config    *config.Config
 	Inspector *Inspector
-	WAN       *wan.Pool // may be nil
+	WAN       *wan.Pool
 	Logger    *slog.Logger
-	// ByOperator is called for an operator's join of the LAN pool, and must call join. Such a join
-	// ends a client agent's refusal of outdated servers; see package witness.
-	ByOperator func(join func() error) error
+	// Witness performs an operator's join of the LAN pool by calling join. Such a join ends a client
+	// agent's refusal of outdated servers. Witness is a client agent's witness.Witness, or a server's
+	// witness.Responder.
+	Witness interface{ Join(join func() error) error }
 
 	joined atomic.Bool // set once Run has joined a member
 }
@@ -121,8 +122,6 @@ func (j *Joiner) Join(ctx context.Context, address string, wan bool) error {
 		err = errors.New("Failed to join : an address is missing")
 	case !wan:
 		err = j.join(ctx, address)
-	case j.WAN == nil:
-		return errors.New("WAN federation disabled")
 	case j.WAN.Err() != nil:
 		return j.WAN.Err()
 	default:
@@ -146,7 +145,7 @@ func (j *Joiner) join(ctx context.Context, address string) error {
 		_, err := j.Inspector.Members.JoinAnyHistory(ctx, []string{address})
 		return err
 	}
-	if err := j.ByOperator(join); err != nil {
+	if err := j.Witness.Join(join); err != nil {
 		return err
 	}
 	if err := j.Inspector.findForeignServer(ctx, began); err != nil {
@@ -159,12 +158,11 @@ func (j *Joiner) join(ctx context.Context, address string) error {
 // has the form NODE.DATACENTER, and only the WAN pool is affected. Otherwise a server is removed
 // from both pools.
 func (j *Joiner) ForceLeave(ctx context.Context, node string, wan, prune bool) error {
-	m, err := gossip.Member{}, gossip.ErrNoSuchMember
-	if !wan {
-		m, err = j.forceLeaveLAN(ctx, node, prune)
-	} else if j.WAN != nil {
-		m, err = j.WAN.ForceLeave(ctx, node, prune)
+	forceLeave := j.forceLeaveLAN
+	if wan {
+		forceLeave = j.WAN.ForceLeave
 	}
+	m, err := forceLeave(ctx, node, prune)
 	switch {
 	case m.Name == "":
 		return &mvcc.Error{Code: mvcc.Unknown, Text: fmt.Sprintf("agent: No node found with name '%s'", node)}
@@ -188,7 +186,7 @@ func (j *Joiner) forceLeaveLAN(ctx context.Context, node string, prune bool) (go
 		if m.ID == j.Inspector.Members.ID || m.Status == gossip.Alive {
 			return m, nil
 		}
-		if m.IsServer() && j.WAN != nil {
+		if m.IsServer() {
 			_, _ = j.WAN.ForceLeave(ctx, node+"."+j.Config.Datacenter, prune) // the server may not be in the WAN pool
 		}
 		return m, pool.ForceLeave(ctx, node, prune)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/agent/cluster/operator"
 	"github.com/muster-sd/muster/agent/cluster/recovery"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
@@ -35,13 +36,12 @@ const (
 // or for a permanent leave ([Departure.Run]).
 type Departure struct {
 	Members *Members
-	// Node is this server's Raft node. It is nil on a client agent.
-	Node *consensus.Node
-	// HandOver transfers leadership to the server with the ID, or to any server if id is empty.
-	HandOver func(ctx context.Context, id string) error
-	Logger   *slog.Logger
-	// Status returns the status of a server; see [Inspector.Status].
-	Status func(ctx context.Context, id string) (ServerStats, error)
+	// Node is this server's Raft node, and Operator transfers its leadership. Both are nil on a
+	// client agent.
+	Node      *consensus.Node
+	Operator  *operator.Server
+	Inspector *Inspector
+	Logger    *slog.Logger
 }
 
 // Pause transfers leadership to another server, if this server is the leader and has peers. The
@@ -51,7 +51,7 @@ func (d *Departure) Pause(ctx context.Context) bool {
 	if d.Node == nil || !d.Node.Leading() || len(d.Node.Peers()) < 2 {
 		return true
 	}
-	if err := d.HandOver(ctx, ""); err != nil {
+	if err := d.Operator.HandOver(ctx, ""); err != nil {
 		d.Logger.Warn("cannot transfer leadership", "error", err)
 		return false
 	}
@@ -158,7 +158,7 @@ func (d *Departure) awaitedWithout(unavailable map[string]bool) (running int, su
 // is leaving, and stay.
 func (d *Departure) unavailableVoters(ctx context.Context, staying map[string]bool) map[string]bool {
 	peers, servers := d.Node.Peers(), d.Members.Servers()
-	if d.Status == nil || !slices.ContainsFunc(servers, func(m gossip.Member) bool { return isRunning(m) && !isVoter(peers, m.ID) }) {
+	if !slices.ContainsFunc(servers, func(m gossip.Member) bool { return isRunning(m) && !isVoter(peers, m.ID) }) {
 		return nil
 	}
 	var others []string
@@ -167,7 +167,7 @@ func (d *Departure) unavailableVoters(ctx context.Context, staying map[string]bo
 			others = append(others, m.ID)
 		}
 	}
-	statuses, unavailable := recovery.Poll(ctx, successorLimit, others, d.Status), map[string]bool{}
+	statuses, unavailable := recovery.Poll(ctx, successorLimit, others, d.Inspector.Status), map[string]bool{}
 	for _, id := range others {
 		s, responded := statuses[id]
 		if responded && !s.Departing {

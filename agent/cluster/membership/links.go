@@ -52,7 +52,7 @@ func (i *Inspector) testLinks(ctx context.Context, voters []string, leaderLive i
 		calls.Go(func() {
 			_, err := i.Status(ctx, id)
 			test := linkTest{
-				responded: err == nil, connected: rpc.Throttled(err) || i.Reachable(id),
+				responded: err == nil, connected: rpc.Throttled(err) || i.Client.Reachable(id),
 				failedInGossip: i.hasFailed(id), live: i.Members.Live(), leaderLive: leaderLive,
 			}
 			if works, known := test.result(); known {

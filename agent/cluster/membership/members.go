@@ -18,13 +18,21 @@ type Members struct {
 	Cluster *Cluster
 	// ID is this agent's node ID, and Address is the address of its server RPC port.
 	ID, Address string
-	// Peers returns the servers in this agent's copy of the Raft configuration. It returns none on
-	// a client agent.
-	Peers func() []consensus.Peer
+	// Raft is this server's [consensus.Node]. It is nil on a client agent, and while a server has not
+	// opened its Raft data.
+	Raft interface{ Peers() []consensus.Peer }
 
 	leaving   atomic.Bool
 	departing atomic.Bool // set by [Departure.Prepare], even if the leave is then refused
 	joined    atomic.Pointer[joined]
+}
+
+// Peers returns the servers in this agent's copy of the Raft configuration, if it has one.
+func (m *Members) Peers() []consensus.Peer {
+	if m.Raft == nil {
+		return nil
+	}
+	return m.Raft.Peers()
 }
 
 // Members returns the pool's members, except those whose tags name another cluster. The pool can

@@ -72,7 +72,7 @@ func (i *Inspector) reachOnce(ctx context.Context, names []string) (reached map[
 			ctx, cancel := context.WithTimeout(ctx, timeout+2*i.Members.RoundTrip(&s))
 			defer cancel()
 			var r result
-			if body, err := i.Call(ctx, s.ID, method.Reach.Request(query)); err == nil && json.Unmarshal(body, &r.reached) == nil {
+			if body, err := i.Servers.Call(ctx, s.ID, method.Reach.Request(query)); err == nil && json.Unmarshal(body, &r.reached) == nil {
 				r.replies = 1
 			}
 			results <- r

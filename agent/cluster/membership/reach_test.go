@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"testing"
 	"testing/synctest"
@@ -22,7 +23,9 @@ func openServers(t *testing.T, network *memnet.Network) (pools []*gossip.Pool) {
 		name, at := fmt.Sprint("s", i), netip.AddrFrom4([4]byte{10, 1, 0, byte(1 + i)})
 		pool, err := gossip.Open(gossip.Config{
 			Datacenter: "dc1", Bind: netip.AddrPortFrom(at, 8301), Filter: gossipnet.On(network.Host(name, at)),
-			Self: gossip.Member{Name: name, ID: fmt.Sprint("00000000-0000-0000-0000-00000000000", i+1), Tags: map[string]string{"role": gossip.RoleServer, "port": "8300"}},
+			Self:   gossip.Member{Name: name, ID: fmt.Sprint("00000000-0000-0000-0000-00000000000", i+1), Tags: map[string]string{"role": gossip.RoleServer, "port": "8300"}},
+			Logger: slog.New(slog.DiscardHandler),
+			Event:  func(byte, uint64, []byte) {},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -34,6 +37,22 @@ func openServers(t *testing.T, network *memnet.Network) (pools []*gossip.Pool) {
 		t.Fatal(err)
 	}
 	return pools
+}
+
+// otherServers is a Raft configuration whose servers send a fixed reply after some failed calls.
+type otherServers struct {
+	peers           []consensus.Peer
+	failures, calls int
+	reply           string
+}
+
+func (s *otherServers) Peers() []consensus.Peer { return s.peers }
+
+func (s *otherServers) Call(context.Context, string, []byte) ([]byte, error) {
+	if s.calls++; s.calls <= s.failures {
+		return nil, errors.New("the connection was closed")
+	}
+	return []byte(s.reply), nil
 }
 
 // The leader s0 is cut off from gossip, and asks whether s1 is reachable. Some of its calls to s1 fail.
@@ -56,16 +75,10 @@ func TestRoundWithoutAnyResponseProvesNothing(t *testing.T) {
 			network.Isolate("s0")
 			const own = "00000000-0000-0000-0000-000000000001"
 			peers := []consensus.Peer{{ID: own, Voter: true}, {ID: "other", Voter: !c.onlyVoter}}
-			calls := 0
-			i := &Inspector{Members: &Members{Pool: pools[0], Cluster: &Cluster{pool: pools[0]}, ID: own, Peers: func() []consensus.Peer { return peers }}}
-			i.Call = func(context.Context, string, []byte) ([]byte, error) {
-				if calls++; calls <= c.failures {
-					return nil, errors.New("the connection was closed")
-				}
-				return []byte(c.reply), nil
-			}
-			if reached := i.Reach(t.Context(), []string{"s1"})["s1"]; reached != c.reached || calls != c.calls {
-				t.Errorf("%s: got %t after %d calls", name, reached, calls)
+			other := &otherServers{peers: peers, failures: c.failures, reply: c.reply}
+			i := &Inspector{Members: &Members{Pool: pools[0], Cluster: &Cluster{pool: pools[0]}, ID: own, Raft: other}, Servers: other}
+			if reached := i.Reach(t.Context(), []string{"s1"})["s1"]; reached != c.reached || other.calls != c.calls {
+				t.Errorf("%s: got %t after %d calls", name, reached, other.calls)
 			}
 		})
 	}

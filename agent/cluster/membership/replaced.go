@@ -48,6 +48,11 @@ func (c *Cluster) AnnounceForgotten(names []string) error {
 	return nil
 }
 
+// AnnounceEvent broadcasts an encoded user event to all agents, including this one.
+func (c *Cluster) AnnounceEvent(payload []byte) error {
+	return c.pool.Broadcast(EventOfPeople, payload)
+}
+
 // Hear handles one event from the gossip pool. It may be called before the agent has finished
 // starting.
 func (c *Cluster) Hear(kind byte, payload []byte) {

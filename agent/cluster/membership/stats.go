@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/cluster/leader"
 	"github.com/muster-sd/muster/agent/cluster/recovery"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
@@ -43,7 +44,7 @@ type ServerStats struct {
 	Data *DataSummary `json:",omitempty"`
 	// Recovery holds the server's outages, uptime and changes of address, from which other servers
 	// decide whether they must stop after a disaster recovery.
-	Recovery *recovery.Account `json:",omitempty"`
+	Recovery recovery.Account `json:",omitzero"`
 	// Departing is true once the server has been asked to leave.
 	Departing bool `json:",omitempty"`
 	// Links is the result for [Inspector.Links]. It is sent only if another server asks for it.
@@ -54,36 +55,28 @@ type ServerStats struct {
 // servers.
 type Inspector struct {
 	Members *Members
-	// Node is this server's Raft node. It is nil on a client agent.
-	Node *consensus.Node
-	// Machine is this server's state machine. Trouble returns an error if that state machine is
-	// stuck or has diverged. Both may be nil.
-	Machine *state.Machine
-	Trouble func() error
-	// CutOff reports whether this server's calls to the leader fail, and Reachable is
-	// [rpc.Client.Reachable]. Both may be nil.
-	CutOff    func() bool
-	Reachable func(id string) bool
-	// Now is this server's wall clock. It may be nil.
-	Now func() time.Time
-	// Call sends an RPC to the server with the ID. It is for the methods of package method, not for
-	// queries of the state.
-	Call   func(ctx context.Context, id string, query []byte) ([]byte, error)
-	Logger *slog.Logger
-	// Memory returns this server's memory limit. It may be nil.
-	Memory func() memory.Limit
-	// Recovery returns the value for [ServerStats.Recovery]. It may be nil.
-	Recovery func() *recovery.Account
-	// CallOutside is like Call, but dials the given address, and accepts a server of another
-	// cluster.
-	CallOutside func(ctx context.Context, id, address string, query []byte) ([]byte, error)
+	// Servers sends an RPC of package method to the server with an ID; see forward.Store.
+	Servers interface {
+		Call(ctx context.Context, id string, query []byte) ([]byte, error)
+	}
+	// Client holds the connections that Servers uses.
+	Client  *rpc.Client
+	Outside *Outside
+	Memory  *memory.Detector
+	Logger  *slog.Logger
+
+	// The remaining components are nil on a client agent.
+	Node     *consensus.Node
+	Machine  *state.Machine
+	Replica  *replica.Store
+	Recovery *recovery.Monitor
 
 	limits sync.Map // the last memory.Limit of each other server, by ID
 }
 
 // MemoryLimits returns the memory limit of this server, and the lowest that a Raft peer has reported.
 func (i *Inspector) MemoryLimits() (own, lowest memory.Limit) {
-	own = i.Memory()
+	own = i.Memory.Limit()
 	lowest = own
 	for _, p := range i.Node.Peers() {
 		if limit, ok := i.limits.Load(p.ID); ok && limit.(memory.Limit).Bytes < lowest.Bytes {
@@ -101,10 +94,10 @@ func (i *Inspector) MemoryLimits() (own, lowest memory.Limit) {
 // state hash.
 func (i *Inspector) Serve(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	stats, fromServer := i.own(), r.Forwarded && !r.Client
-	if string(body) == dataRequest && fromServer && i.Machine != nil {
+	if string(body) == dataRequest && fromServer {
 		stats.Data = i.summarize()
 	}
-	if live, ok := parseLinksRequest(body); ok && fromServer && i.Reachable != nil {
+	if live, ok := parseLinksRequest(body); ok && fromServer {
 		stats.Links = i.testLinks(ctx, stats.Voters, live)
 	}
 	if len(body) == 8 {
@@ -118,7 +111,7 @@ func (i *Inspector) Serve(ctx context.Context, r *rpc.QueryRequest, body []byte,
 func (i *Inspector) ownHash(ctx context.Context, index uint64) *mvcc.Hash {
 	ctx, cancel := context.WithTimeout(ctx, hashWait)
 	defer cancel()
-	if i.Machine == nil || i.Node.WaitApplied(ctx, index) != nil {
+	if i.Node.WaitApplied(ctx, index) != nil {
 		return nil
 	}
 	if hash, ok := i.Machine.HashAt(index); ok {
@@ -147,6 +140,29 @@ func (i *Inspector) Stats(ctx context.Context, id string) (leader.ServerStats, e
 	return stats.ServerStats, err
 }
 
+// RecoveryStatus returns the part of a server's status that package recovery needs.
+func (i *Inspector) RecoveryStatus(ctx context.Context, id string) (recovery.Status, error) {
+	stats, err := i.Status(ctx, id)
+	return stats.forRecovery(), err
+}
+
+func (s *ServerStats) forRecovery() recovery.Status {
+	return recovery.Status{Cluster: s.Cluster, Leader: s.Leader, Voters: s.Voters, LastIndex: s.LastIndex, Now: time.UnixMilli(s.Now), Account: s.Recovery}
+}
+
+// Departing reports whether a server responds that it has been asked to leave.
+func (i *Inspector) Departing(ctx context.Context, id string) bool {
+	stats, err := i.Status(ctx, id)
+	return err == nil && stats.Departing
+}
+
+// Admit tells a server that started without Raft state that it has caught up, and may vote. nonce
+// is that server's [leader.ServerStats.Uninitialized].
+func (i *Inspector) Admit(ctx context.Context, id, nonce string) error {
+	_, err := i.Servers.Call(ctx, id, method.Admit.Request([]byte(nonce)))
+	return err
+}
+
 // Status returns the status of a server, which may be this one.
 func (i *Inspector) Status(ctx context.Context, id string) (ServerStats, error) {
 	if id == i.Members.ID {
@@ -157,7 +173,7 @@ func (i *Inspector) Status(ctx context.Context, id string) (ServerStats, error) 
 
 func (i *Inspector) fetch(ctx context.Context, id string, request []byte) (ServerStats, error) {
 	var out ServerStats
-	body, err := i.Call(ctx, id, method.Stats.Request(request))
+	body, err := i.Servers.Call(ctx, id, method.Stats.Request(request))
 	if err != nil {
 		return out, err
 	}
@@ -176,23 +192,12 @@ func (i *Inspector) own() ServerStats {
 	out := ServerStats{
 		ServerStats: leader.ServerStats{
 			Commit: stats.CommitIndex, LastIndex: stats.LastLogIndex, LastTerm: stats.LastLogTerm,
-			LastContact: i.Node.LastContact(), Full: i.Node.Full() != nil, Applied: i.Node.Applied(),
+			LastContact: i.Node.LastContact(), Full: i.Node.Full() != nil, Applied: i.Node.Applied(), Now: i.Replica.Now().UnixMilli(),
 		},
-		Cluster: i.Members.Cluster.Text(), Departing: i.Members.departing.Load(),
+		Cluster: i.Members.Cluster.Text(), Departing: i.Members.departing.Load(), Memory: new(i.Memory.Limit()), Recovery: i.Recovery.Account(),
 	}
-	if i.Now != nil {
-		out.Now = i.Now().UnixMilli()
-	}
-	if i.Memory != nil {
-		out.Memory = new(i.Memory())
-	}
-	if i.Recovery != nil {
-		out.Recovery = i.Recovery()
-	}
-	if i.Trouble != nil {
-		if err := i.Trouble(); err != nil {
-			out.Trouble = err.Error()
-		}
+	if err := i.Replica.Trouble(); err != nil {
+		out.Trouble = err.Error()
 	}
 	if nonce, fresh := i.Node.Uninitialized(); fresh {
 		out.Uninitialized = nonce
@@ -206,6 +211,6 @@ func (i *Inspector) own() ServerStats {
 	if id, ok := i.Node.Leader(); ok {
 		out.Leader = id
 	}
-	out.CutOff = i.CutOff != nil && (i.CutOff() || i.hasFailed(out.Leader))
+	out.CutOff = i.Replica.CutOff() || i.hasFailed(out.Leader)
 	return out
 }

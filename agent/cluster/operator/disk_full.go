@@ -27,7 +27,7 @@ type diskMonitor struct {
 // until ctx is done.
 func (s *Server) WatchDisk(ctx context.Context) error {
 	m := &diskMonitor{
-		full: s.Replica.Node.Full, leading: s.Replica.Node.Leading, voters: s.otherVoters, stats: s.Stats, handOver: s.HandOver, log: s.Logger,
+		full: s.Replica.Node.Full, leading: s.Replica.Node.Leading, voters: s.otherVoters, stats: s.Inspector.Stats, handOver: s.HandOver, log: s.Logger,
 	}
 	return every(ctx, diskInterval, m.poll)
 }

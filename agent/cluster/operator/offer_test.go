@@ -35,7 +35,7 @@ func TestDivergedLeaderOffersNoState(t *testing.T) {
 		check, offered := machine.Check(), make(chan error)
 		go func() {
 			body := binary.BigEndian.AppendUint64(nil, check.Index+1)
-			offered <- (&Server{Replica: store}).ServeState(t.Context(), nil, body, func(rpc.Reply) error { return nil })
+			offered <- (&Server{Replica: store, Versions: namedByID{}}).ServeState(t.Context(), new(rpc.QueryRequest), body, func(rpc.Reply) error { return nil })
 		}()
 		synctest.Wait()
 		check.Hash = state.NewMachine().View().Hash()

@@ -26,7 +26,7 @@ type Operator struct {
 	Store apitype.Store
 	// Servers sends requests to the other servers.
 	Servers *forward.Store
-	// Remote reaches other datacenters. It may be nil.
+	// Remote reaches other datacenters.
 	Remote *remote.Router
 	// Server executes operations locally. It is nil on a client agent.
 	Server *Server

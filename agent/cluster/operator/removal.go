@@ -41,22 +41,25 @@ type GuardedRaft interface {
 	RemoveServer(ctx context.Context, id string) error
 }
 
+// Departures asks a server whether it is leaving of its own accord; see membership.Inspector.
+type Departures interface {
+	Departing(ctx context.Context, id string) bool
+}
+
 // RemovalGuard removes servers on the leader, if that is safe.
 type RemovalGuard struct {
-	raft      GuardedRaft
-	member    func(id string) (gossip.Member, bool)
-	departing func(ctx context.Context, id string) bool
-	removing  chan struct{} // a semaphore with one slot
+	raft       GuardedRaft
+	members    Members
+	departures Departures
+	removing   chan struct{} // a semaphore with one slot
 }
 
-// NewRemovalGuard returns a Guard. member returns the gossip member with a node ID, or false for a server
-// that was pruned. departing asks a server whether it is leaving of its own accord, and returns
-// false if the server does not respond.
-func NewRemovalGuard(raft GuardedRaft, member func(id string) (gossip.Member, bool), departing func(ctx context.Context, id string) bool) *RemovalGuard {
-	return &RemovalGuard{raft: raft, member: member, departing: departing, removing: make(chan struct{}, 1)}
+// NewRemovalGuard returns a RemovalGuard for a server's Raft node.
+func NewRemovalGuard(raft GuardedRaft, members Members, departures Departures) *RemovalGuard {
+	return &RemovalGuard{raft: raft, members: members, departures: departures, removing: make(chan struct{}, 1)}
 }
 
-// Remove removes a server if [Guard.Check] allows it. Removals run one at a time. Otherwise two of
+// Remove removes a server if [RemovalGuard.Check] allows it. Removals run one at a time. Otherwise two of
 // them could pass the check, each by counting on the server that the other removes.
 func (g *RemovalGuard) Remove(ctx context.Context, id string) error {
 	select {
@@ -97,7 +100,7 @@ func (g *RemovalGuard) Check(ctx context.Context, id string) error {
 	for _, v := range others {
 		hasLeft := v.status == gossip.Leaving || v.status == gossip.Left
 		if hasLeft && !v.silent && !hasQuorum(others, mayCount) {
-			departing[v.id] = g.departing(ctx, v.id)
+			departing[v.id] = g.departures.Departing(ctx, v.id)
 		}
 	}
 	counts := func(v voter) bool { return mayCount(v) && v.acknowledged }
@@ -166,7 +169,7 @@ func (g *RemovalGuard) voters(id string, began time.Time) (others []voter, targe
 			continue
 		}
 		v := voter{id: p.ID, name: "with ID " + p.ID}
-		if m, ok := g.member(p.ID); ok {
+		if m, ok := g.members.Server(p.ID); ok {
 			v.name, v.status, v.stopping = fmt.Sprintf("%q (id %s)", m.Name, p.ID), m.Status, m.Stopping
 		}
 		known, isFollower := progress[p.ID]

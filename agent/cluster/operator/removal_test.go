@@ -44,7 +44,7 @@ type cluster struct {
 
 func newGuard(followers ...server) (*RemovalGuard, *cluster) {
 	c := &cluster{followers: followers, began: time.Now()}
-	return NewRemovalGuard(c, c.member, c.departing), c
+	return NewRemovalGuard(c, c, c), c
 }
 
 func (c *cluster) Peers() []consensus.Peer {
@@ -81,7 +81,9 @@ func (c *cluster) RemoveServer(_ context.Context, id string) error {
 	return nil
 }
 
-func (c *cluster) member(id string) (gossip.Member, bool) {
+func (c *cluster) ServerAddress(id string) string { return id }
+
+func (c *cluster) Server(id string) (gossip.Member, bool) {
 	s := healthy
 	if id != "a" {
 		s = c.followers[id[0]-'b']
@@ -89,7 +91,7 @@ func (c *cluster) member(id string) (gossip.Member, bool) {
 	return gossip.Member{Name: "server-" + id, Status: s.status, Stopping: s.stopping}, s.status != gossip.None
 }
 
-func (c *cluster) departing(_ context.Context, id string) bool {
+func (c *cluster) Departing(_ context.Context, id string) bool {
 	return c.followers[id[0]-'b'].departing
 }
 

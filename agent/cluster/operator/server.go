@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"maps"
 	"net"
@@ -15,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/agent/cluster/leader"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/process/datadir"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/routing/forward"
 	"github.com/muster-sd/muster/agent/transport/method"
@@ -31,6 +31,15 @@ type Members interface {
 	ServerAddress(id string) string
 }
 
+// Inspector fetches the status of servers; see membership.Inspector.
+type Inspector interface {
+	Stats(ctx context.Context, id string) (leader.ServerStats, error)
+	Links(ctx context.Context, id string) (map[string]bool, error)
+}
+
+// Versions knows which servers cannot apply the Raft log; see membership.Versions.
+type Versions interface{ Outdated(id string) error }
+
 // Server executes operator requests on a server. It also monitors the server's disk and links, and
 // repairs its state.
 type Server struct {
@@ -39,19 +48,11 @@ type Server struct {
 	Servers   *forward.Store
 	Members   Members
 	Autopilot *leader.Autopilot
-	// Stats returns the statistics of any server, including this one.
-	Stats func(ctx context.Context, id string) (leader.ServerStats, error)
-	// Links asks another server to test its links to the voters. The result says for each voter's
-	// ID whether the link works. A link whose test was inconclusive has no entry.
-	Links func(ctx context.Context, id string) (map[string]bool, error)
-	// SaveDiverged saves a diverged state to a file by calling write, and returns the file's path.
-	// It overwrites the previous such file. It may be nil.
-	SaveDiverged func(write func(io.Writer) error) (path string, err error)
-	// Remove removes a server from the Raft configuration, unless that would cost the quorum.
-	Remove func(ctx context.Context, id string) error
-	// Outdated returns an error if a running server's release cannot apply the Raft log, for
-	// example after a downgrade. If it is nil, no server counts as outdated.
-	Outdated func(id string) error
+	Inspector Inspector
+	Removals  *RemovalGuard
+	Versions  Versions
+	// Dir keeps a copy of a diverged state. It is nil if the server has no data directory.
+	Dir *datadir.Dir
 	// Name is the node name, and Version is the Consul API version that the server implements.
 	Name, Version string
 	Started       time.Time
@@ -134,7 +135,7 @@ func (s *Server) removePeer(ctx context.Context, op operation) error {
 	}
 	for _, p := range s.Replica.Node.Peers() {
 		if p.ID == id {
-			return replica.Error(s.Remove(ctx, id))
+			return replica.Error(s.Removals.Remove(ctx, id))
 		}
 	}
 	return &mvcc.Error{Code: mvcc.Unknown, Text: what + " was not found in the Raft configuration"}
@@ -209,7 +210,7 @@ func (s *Server) unpolledReport(ctx context.Context) *leader.Report {
 	for _, p := range s.Replica.Node.Peers() {
 		h := leader.ServerHealth{ID: p.ID, Address: s.Members.ServerAddress(p.ID), Voter: p.Voter}
 		if p.ID == s.Replica.ID {
-			h.Stats, _ = s.Stats(ctx, p.ID) // never fails for this server
+			h.Stats, _ = s.Inspector.Stats(ctx, p.ID) // never fails for this server
 			h.Name, h.Status, h.Version, h.StableSince = s.Name, gossip.Alive, s.Version, s.Started
 			h.Responded, h.Leader, h.Healthy, h.Reason = true, true, !h.Stats.Full && h.Stats.Trouble == "", h.Stats.Trouble
 		} else if m, ok := s.Members.Server(p.ID); ok {

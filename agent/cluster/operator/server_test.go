@@ -12,7 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// namedByID is a gossip pool in which every server is alive and has its ID as its name.
+// namedByID is a cluster in which every server is alive, runs this release, and has its ID as its name.
 type namedByID struct{}
 
 func (namedByID) Server(id string) (gossip.Member, bool) {
@@ -21,14 +21,21 @@ func (namedByID) Server(id string) (gossip.Member, bool) {
 
 func (namedByID) ServerAddress(id string) string { return id + ":8300" }
 
+func (namedByID) Outdated(string) error { return nil }
+
+func (namedByID) Stats(context.Context, string) (leader.ServerStats, error) {
+	return leader.ServerStats{}, nil
+}
+
+func (namedByID) Links(context.Context, string) (map[string]bool, error) { return nil, nil }
+
 func TestLeaderWithoutAReportListsAllServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, node, stop := newFollower(t, nil)
 		defer stop()
 		s := &Server{
-			Name: "a", Members: namedByID{}, Autopilot: &leader.Autopilot{},
+			Name: "a", Members: namedByID{}, Inspector: namedByID{}, Autopilot: &leader.Autopilot{},
 			Replica: replica.New(replica.Config{ID: "a", Datacenter: "dc1", Machine: state.NewMachine(), Node: node, Hold: testHold, Now: time.Now}),
-			Stats:   func(context.Context, string) (leader.ServerStats, error) { return leader.ServerStats{}, nil },
 		}
 		got, err := s.autopilotState(t.Context())
 		if err != nil || got.Healthy || len(got.Servers) != 2 {

@@ -141,10 +141,10 @@ func (r *repairer) logFailure(what string, err error) {
 // keepDiverged saves this server's state before it is replaced, because the diverged state may turn
 // out to be the only correct one. A failure does not delay the repair.
 func (s *Server) keepDiverged() {
-	if s.SaveDiverged == nil {
+	if s.Dir == nil {
 		return
 	}
-	path, err := s.SaveDiverged(func(w io.Writer) error {
+	path, err := s.Dir.SaveDiverged(func(w io.Writer) error {
 		_, err := state.WriteSnapshotFile(w, s.Replica.Machine.View().Portable(), state.SnapshotFileMeta{Muster: version.Muster, Datacenter: s.Servers.Datacenter})
 		return err
 	})
@@ -167,15 +167,6 @@ func (s *Server) stepDown(ctx context.Context) error {
 		return fmt.Errorf("this server is the leader and cannot transfer leadership: %w", err)
 	}
 	return s.Replica.WaitLeader(limited)
-}
-
-// Check returns the command that makes other servers compare their state with this server's, or nil
-// while this server's state is known to have diverged.
-func (s *Server) Check() *state.CheckHash {
-	if s.Replica.Machine.Mismatch() != nil {
-		return nil
-	}
-	return s.Replica.Machine.Check()
 }
 
 // adopt replaces this server's state with the leader's. If the parameter held is set, this server
@@ -226,10 +217,8 @@ func (s *Server) ServeState(ctx context.Context, r *rpc.QueryRequest, body []byt
 	if !s.Replica.Node.Leading() {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}
-	if s.Outdated != nil {
-		if err := s.Outdated(r.From); err != nil { // an outdated server would only diverge again
-			return &mvcc.Error{Code: mvcc.NotUpgraded, Text: err.Error()}
-		}
+	if err := s.Versions.Outdated(r.From); err != nil { // an outdated server would only diverge again
+		return &mvcc.Error{Code: mvcc.NotUpgraded, Text: err.Error()}
 	}
 	if len(body) == 8 {
 		if err := s.Replica.Node.WaitApplied(ctx, binary.BigEndian.Uint64(body)); err != nil {

@@ -4,13 +4,15 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/process/datadir"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
 )
@@ -113,12 +115,19 @@ func TestDivergedStateIsWrittenAndItsPathLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		follower, _, stop := newFollower(t, nil)
 		defer stop()
-		var file, log bytes.Buffer
+		var log bytes.Buffer
 		s := follower.Server
 		s.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		s.SaveDiverged = func(write func(io.Writer) error) (string, error) { return "saved.snap", write(&file) }
-		if s.keepDiverged(); file.Len() == 0 || !strings.Contains(log.String(), "path=saved.snap") {
-			t.Errorf("wrote %d bytes, and logged %q", file.Len(), log.String())
+		dir, err := datadir.Open(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer dir.Close()
+		s.Dir = dir
+		s.keepDiverged()
+		path := filepath.Join(dir.Path(), "diverged.snap")
+		if saved, err := os.ReadFile(path); len(saved) == 0 || !strings.Contains(log.String(), "diverged.snap") {
+			t.Errorf("wrote %d bytes with the error %v, and logged %q", len(saved), err, log.String())
 		}
 	})
 }

@@ -19,12 +19,11 @@ import (
 type Status struct {
 	// Servers sends requests to the other servers.
 	Servers *forward.Store
-	// Remote reaches other datacenters. It may be nil.
+	// Remote reaches other datacenters.
 	Remote *remote.Router
 	// Replica is this server's replica of the state. It is nil on a client agent.
 	Replica *replica.Store
-	// Address returns the RPC address of the server with the given ID.
-	Address func(id string) string
+	Members Members
 }
 
 var _ apitype.Status = (*Status)(nil)
@@ -73,10 +72,10 @@ type statusReport struct {
 func (s *Status) here() statusReport {
 	out := statusReport{Peers: []string{}}
 	if id, ok := s.Replica.Node.Leader(); ok {
-		out.Leader = s.Address(id)
+		out.Leader = s.Members.ServerAddress(id)
 	}
 	for _, p := range s.Replica.Node.Peers() {
-		out.Peers = append(out.Peers, s.Address(p.ID))
+		out.Peers = append(out.Peers, s.Members.ServerAddress(p.ID))
 	}
 	return out
 }

@@ -25,7 +25,7 @@ type linkMonitor struct {
 // WatchLinks transfers leadership whenever this server is the leader, and a quorum cannot reach it
 // but can reach another voter. It runs until ctx is done.
 func (s *Server) WatchLinks(ctx context.Context) error {
-	m := &linkMonitor{report: s.Autopilot.Report, links: s.Links, handOver: s.HandOver, log: s.Logger}
+	m := &linkMonitor{report: s.Autopilot.Report, links: s.Inspector.Links, handOver: s.HandOver, log: s.Logger}
 	return every(ctx, linkInterval, m.poll)
 }
 

@@ -11,10 +11,6 @@ import (
 	"time"
 )
 
-// AddressFunc requests the status of the server at an address. The request succeeds only if that
-// server has the same node ID as this one.
-type AddressFunc func(ctx context.Context, address string) (Status, error)
-
 // CopyError means that a server must not run, because its data directory is or may be a copy of
 // another server's.
 type CopyError struct {
@@ -79,30 +75,24 @@ func (d Dir) CheckCopy() error {
 func (e *CopyError) Refuse() error { return errors.Join(e, e.Dir.write(copyFile, e)) }
 
 // FindOriginal returns a [CopyError] if the data was last used at an address other than address,
-// and a server with the same node ID is running there. Otherwise it returns nil. The agent calls it
-// at each start before gossip begins, and again after it has waited to begin a recovery.
-func (d Dir) FindOriginal(ctx context.Context, address string, status AddressFunc) *CopyError {
+// and a server with this server's node ID, id, is running there. Otherwise it returns nil. The agent
+// calls it at each start before gossip begins, and again after it has waited to begin a recovery.
+func (d Dir) FindOriginal(ctx context.Context, id, address string, outside Outside) *CopyError {
 	former, moved := d.MovedFrom(address)
-	if !moved || len(askTwins(ctx, address, []string{former}, status)) == 0 {
+	if !moved || len(askTwins(ctx, id, address, []string{former}, outside)) == 0 {
 		return nil
 	}
 	return &CopyError{Original: former, Running: true, Dir: d}
 }
 
 // askTwins requests the status of the twins at addresses, and returns the responses by address. A
-// twin is another process with this server's node ID. own is this server's address, by which it
-// recognizes and omits its own response. Every returned Status has a non-nil Account. A former
-// address may still lead to this server itself.
-func askTwins(ctx context.Context, own string, addresses []string, status AddressFunc) map[string]Status {
-	twins := map[string]Status{}
-	for at, s := range Poll(ctx, statusTimeout, addresses, status) {
-		if s.Account == nil {
-			s.Account = new(Account)
-		}
-		if s.Account.Address != own { // a former address may still lead to this process
-			twins[at] = s
-		}
-	}
+// twin is another process with this server's node ID, id. A former address may still lead to this
+// server itself, so askTwins omits a response that names own, which is this server's address.
+func askTwins(ctx context.Context, id, own string, addresses []string, outside Outside) map[string]Status {
+	twins := Poll(ctx, statusTimeout, addresses, func(ctx context.Context, address string) (Status, error) {
+		return outside.RecoveryStatus(ctx, id, address)
+	})
+	maps.DeleteFunc(twins, func(_ string, s Status) bool { return s.Account.Address == own })
 	return twins
 }
 
@@ -113,7 +103,7 @@ func (m *Monitor) checkTwins(ctx context.Context) *CopyError {
 	former := m.formerAddresses()
 	addresses := slices.AppendSeq(m.Pool.Duplicates(), maps.Keys(former))
 	slices.Sort(addresses)
-	for at, twin := range askTwins(ctx, m.Address, slices.Compact(addresses), m.StatusAt) {
+	for at, twin := range askTwins(ctx, m.Pool.Self().ID, m.Address, slices.Compact(addresses), m.Outside) {
 		if moved, wasThere := former[at]; wasThere && m.isCopyOf(twin, moved) {
 			return &CopyError{Original: at, Running: true, Dir: m.Dir}
 		}
@@ -147,12 +137,12 @@ func (m *Monitor) isCopyOf(twin Status, moved time.Time) bool {
 // copy was taken, and does not stop.
 func (m *Monitor) isOutdatedBy(twin Status) bool {
 	move, known := twin.Account.Moves[m.lastAddress]
-	uptime, last := time.Since(m.started), m.LastIndex()
-	twinContinuedOurData := known && m.OpenedIndex <= move.Index && move.Age > uptime && twin.Leader != ""
+	uptime, last := time.Since(m.started), m.Raft.Stats().LastLogIndex
+	twinContinuedOurData := known && m.Raft.OpenedIndex() <= move.Index && move.Age > uptime && twin.Leader != ""
 	if !twinContinuedOurData {
 		return false
 	}
-	wroteNothing := last == m.OpenedIndex && !m.hasHadLeader()
+	wroteNothing := last == m.Raft.OpenedIndex() && !m.hasHadLeader()
 	// If this server has had a leader, it may have acknowledged writes that the twin lacks. That is
 	// most likely if this server started before the twin, because the client agents then connected
 	// to this server. This server therefore stops only under three conditions together: it started

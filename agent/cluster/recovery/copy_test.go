@@ -14,13 +14,12 @@ import (
 
 // runAt runs a server's Monitor at an address for a minute, and returns its error. If hasLeader is
 // true, the server has a leader from the tenth second on.
-func runAt(t *testing.T, dir Dir, address string, hasLeader bool, pool Pool, status AddressFunc) error {
+func runAt(t *testing.T, dir Dir, address string, hasLeader bool, pool Pool, status outsideFunc) error {
 	began := time.Now()
-	m := &Monitor{
-		Dir: dir, Pool: pool, Address: address, StatusAt: status, Now: time.Now, Logger: discard,
-		HasLeader: func() bool { return hasLeader && time.Since(began) >= 10*time.Second }, Voters: func() []string { return []string{"a"} },
-		LastIndex: func() uint64 { return 0 },
-	}
+	m := (&fakeServer{
+		dir: dir, pool: pool, address: address, outside: status,
+		hasLeader: func() bool { return hasLeader && time.Since(began) >= 10*time.Second }, voters: []string{"a"},
+	}).monitor()
 	m.Load(time.Time{}, time.Time{})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -33,18 +32,18 @@ func TestFindOriginalAtTheStart(t *testing.T) {
 		running  map[string]Status
 		stops    bool
 	}{
-		"a copy":                   {"old", map[string]Status{"old": {Account: &Account{Address: "old"}}}, true},
+		"a copy":                   {"old", map[string]Status{"old": {Account: Account{Address: "old"}}}, true},
 		"a move":                   {"old", nil, false},
 		"the original":             {"new", map[string]Status{"old": {}, "new": {}}, false},
 		"no record":                {"", map[string]Status{"": {}, "old": {}}, false},
-		"two addresses of a host":  {"old", map[string]Status{"old": {Account: &Account{Address: "new"}}}, false},
+		"two addresses of a host":  {"old", map[string]Status{"old": {Account: Account{Address: "new"}}}, false},
 		"the ID at another server": {"old", map[string]Status{"third": {}}, false},
 	} {
 		dir := Dir(t.TempDir())
 		if err := dir.storeAddress(c.recorded, nil); err != nil {
 			t.Fatal(err)
 		}
-		if got := dir.FindOriginal(t.Context(), "new", AddressFunc(statusFrom(c.running))); (got != nil) != c.stops {
+		if got := dir.FindOriginal(t.Context(), "a", "new", statusFrom(c.running)); (got != nil) != c.stops {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}
@@ -55,10 +54,10 @@ func TestFindOriginalAtTheStart(t *testing.T) {
 // only if it is the copy.
 func TestMonitorStopsOnlyACopy(t *testing.T) {
 	for name, c := range map[string]struct {
-		at                                    string
-		started                               int // the second at which that server started
-		leaderless, ownLeaderless, notMet, v9 bool
-		stops                                 bool
+		at                                string
+		started                           int // the second at which that server started
+		leaderless, ownLeaderless, notMet bool
+		stops                             bool
 	}{
 		"the original":                        {at: "second", started: 100, stops: true},
 		"the original of an earlier move":     {at: "first", started: 0, stops: true},
@@ -66,7 +65,6 @@ func TestMonitorStopsOnlyACopy(t *testing.T) {
 		"the host before that":                {at: "first", started: 100},
 		"an old host that was cut off":        {at: "second", started: 100, leaderless: true},
 		"a copy of this server":               {at: "fourth", started: 0},
-		"an unknown uptime":                   {at: "second", v9: true},
 		"no contact in gossip":                {at: "second", started: 100, notMet: true},
 		"before this server has had a leader": {at: "first", started: 125, leaderless: true, ownLeaderless: true, stops: true},
 	} {
@@ -80,9 +78,7 @@ func TestMonitorStopsOnlyACopy(t *testing.T) {
 					if !c.leaderless {
 						s.Leader = "b"
 					}
-					if s.Account = new(Account); !c.v9 {
-						s.Account = &Account{Address: address, Uptime: time.Since(second(c.started))}
-					}
+					s.Account = Account{Address: address, Uptime: time.Since(second(c.started))}
 					return s, nil
 				}
 				var err error
@@ -138,15 +134,15 @@ func TestMonitorStopsOnlyOutdatedData(t *testing.T) {
 			}
 			synctest.Test(t, func(t *testing.T) {
 				began := time.Now()
-				m := &Monitor{
-					Dir: dir, Pool: fakePool{sharesID: true, twins: []string{"new"}}, Address: "old", Now: time.Now, Logger: discard,
-					HasLeader: func() bool { return c.ownLeader }, OpenedIndex: 100, LastIndex: func() uint64 { return c.own },
-					Voters: func() []string { return []string{"a"} },
-					StatusAt: func(_ context.Context, address string) (Status, error) {
+				m := (&fakeServer{
+					dir: dir, pool: fakePool{sharesID: true, twins: []string{"new"}}, address: "old",
+					hasLeader: func() bool { return c.ownLeader }, opened: 100, last: c.own,
+					voters: []string{"a"},
+					outside: func(_ context.Context, address string) (Status, error) {
 						if address != "new" || time.Since(began) < c.meet {
 							return Status{}, errSilent
 						}
-						s := Status{Leader: "a", LastIndex: c.other, Account: &Account{Address: "new", Uptime: 24 * time.Hour, Moves: map[string]Move{}}}
+						s := Status{Leader: "a", LastIndex: c.other, Account: Account{Address: "new", Uptime: 24 * time.Hour, Moves: map[string]Move{}}}
 						if c.startsLater {
 							s.Account.Uptime = time.Since(began) - c.meet
 						}
@@ -158,7 +154,7 @@ func TestMonitorStopsOnlyOutdatedData(t *testing.T) {
 						}
 						return s, nil
 					},
-				}
+				}).monitor()
 				m.Load(time.Time{}, time.Time{})
 				ctx, cancel := context.WithTimeout(t.Context(), c.meet+time.Minute)
 				defer cancel()
@@ -187,10 +183,10 @@ func TestAccountHasTheIndexOfEachCompletedMove(t *testing.T) {
 			{"third", 30, true, map[string]Move{"first": {10, 3 * time.Minute}, "second": {30, time.Minute}}},
 			{"first", 40, true, map[string]Move{"second": {30, 2 * time.Minute}, "third": {40, time.Minute}}},
 		} {
-			m := &Monitor{
-				Dir: dir, Pool: fakePool{}, Address: run.address, Now: time.Now, Logger: discard, OpenedIndex: run.opened,
-				HasLeader: func() bool { return run.hasLeader }, Voters: func() []string { return []string{"a"} },
-			}
+			m := (&fakeServer{
+				dir: dir, pool: fakePool{}, address: run.address, opened: run.opened,
+				hasLeader: func() bool { return run.hasLeader }, voters: []string{"a"},
+			}).monitor()
 			m.Load(time.Time{}, time.Time{})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			err := m.Run(ctx)
@@ -220,10 +216,10 @@ func TestArrived(t *testing.T) {
 			{"third", true, 0, time.Minute},
 			{"third", false, 0, 2 * time.Minute},
 		} {
-			m := &Monitor{
-				Dir: dir, Pool: fakePool{}, Address: run.address, Logger: discard, Now: func() time.Time { return time.Now().Add(run.step) },
-				HasLeader: func() bool { return run.hasLeader }, Voters: func() []string { return []string{"a"} },
-			}
+			m := (&fakeServer{
+				dir: dir, pool: fakePool{}, address: run.address, now: func() time.Time { return time.Now().Add(run.step) },
+				hasLeader: func() bool { return run.hasLeader }, voters: []string{"a"},
+			}).monitor()
 			m.Load(time.Time{}, time.Time{})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			err := m.Run(ctx)
@@ -269,7 +265,7 @@ func TestArrivedIgnoresClockSteps(t *testing.T) {
 	dir := Dir(t.TempDir())
 	synctest.Test(t, func(t *testing.T) {
 		var step time.Duration
-		m := &Monitor{Dir: dir, Address: "second", Logger: discard, Now: func() time.Time { return time.Now().Add(step) }, HasLeader: func() bool { return true }}
+		m := (&fakeServer{dir: dir, address: "second", now: func() time.Time { return time.Now().Add(step) }, hasLeader: func() bool { return true }}).monitor()
 		if err := dir.storeAddress("first", nil); err != nil {
 			t.Fatal(err)
 		}

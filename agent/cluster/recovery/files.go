@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/internal/sys/atomicfile"
@@ -142,34 +144,26 @@ func (d Dir) Replaced() bool {
 }
 
 // CheckReplaced returns the recorded [ReplacedError] if the server has stopped with that error
-// earlier. It first queries peers, the other servers of the server's own cluster. If a peer shows
-// that the cluster had a leader at the time of the recovery, the server should not have stopped.
-// CheckReplaced then removes the record and returns nil.
+// earlier. It first queries the other servers of the server's own cluster, whose addresses peers has
+// by node ID. If a peer shows that the cluster had a leader at the time of the recovery, the server
+// should not have stopped. CheckReplaced then removes the record and returns nil.
 //
 // The peers are contacted by RPC only, before gossip starts. Otherwise client agents would discover
 // the server each time that a supervisor restarted it.
-func (d Dir) CheckReplaced(ctx context.Context, peers []string, status StatusFunc) error {
+func (d Dir) CheckReplaced(ctx context.Context, peers map[string]string, outside Outside) error {
 	replaced := &ReplacedError{Dir: d}
 	if err := d.read(replacedFile, replaced); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("cannot read %s, which records that a recovery has replaced this server: %w; see docs/operations/recovery.md#former-servers-after-a-recovery", d.path(replacedFile), err)
 	}
-	for _, s := range Poll(ctx, statusTimeout, peers, status) {
-		if s.Cluster == replaced.Cluster && s.contradicts(replaced.Recovered) {
+	status := func(ctx context.Context, id string) (Status, error) {
+		return outside.RecoveryStatus(ctx, id, peers[id])
+	}
+	for _, s := range Poll(ctx, statusTimeout, slices.Collect(maps.Keys(peers)), status) {
+		if s.Cluster == replaced.Cluster && !s.Account.Outages.contains(replaced.Recovered) {
 			return os.Remove(d.path(replacedFile))
 		}
 	}
 	return replaced
-}
-
-// contradicts reports whether the status s shows that its server's cluster still had a leader at
-// the given time, at which a disaster recovery began. If so, the cluster was working, and its
-// servers need not stop for that recovery. A server of release 0.8 or earlier does not report when
-// it had no leader. For such a server, the result is true if it has a leader now.
-func (s Status) contradicts(recovered time.Time) bool {
-	if s.Account == nil {
-		return s.Leader != ""
-	}
-	return !s.Account.Outages.contains(recovered)
 }

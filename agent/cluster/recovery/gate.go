@@ -78,20 +78,14 @@ func (g *Gate) delay(suspects []gossip.ForeignServer) (left time.Duration, repla
 	return left, replaced
 }
 
-// release ends the search that follows the start of m's server. Like the methods below, it does
-// nothing on a nil Gate.
+// release ends the search that follows the start of m's server.
 func (g *Gate) release(m *Monitor) {
-	if g != nil {
-		g.monitor = m
-		close(g.searched)
-	}
+	g.monitor = m
+	close(g.searched)
 }
 
 // dismiss records that the recovered cluster with the given ID has not replaced this one.
 func (g *Gate) dismiss(cluster string) {
-	if g == nil {
-		return
-	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.until[cluster] = time.Time{}
@@ -100,9 +94,6 @@ func (g *Gate) dismiss(cluster string) {
 // wake makes a waiting leader check its suspects again. A suspect can cease to be one without a
 // call of dismiss, if the server has meanwhile learned that its cluster had no outage.
 func (g *Gate) wake() {
-	if g == nil {
-		return
-	}
 	select {
 	case g.decided <- struct{}{}:
 	default:
@@ -111,9 +102,6 @@ func (g *Gate) wake() {
 
 // shut records that a recovery has replaced this server's cluster.
 func (g *Gate) shut() {
-	if g == nil {
-		return
-	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.replaced = true

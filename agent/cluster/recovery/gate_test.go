@@ -42,6 +42,7 @@ func TestGate(t *testing.T) {
 		relative               gossip.ForeignServer
 		peer                   *Status
 		age                    time.Duration
+		silent                 bool // the peer responds to no RPC
 		unreachable            bool // the recovered cluster responds to no RPC
 		want                   time.Duration
 	}{
@@ -62,7 +63,7 @@ func TestGate(t *testing.T) {
 		"a rehearsal since the start":   {relative: recoveredAt(10), peer: new(without("a")), met: 20100 * ms, elected: 20200 * ms, led: epoch},
 		"the peer had a leader":         {relative: recoveredAt(-50), peer: new(without("", -10, 1000)), want: tick},
 		"a slow clock":                  {relative: recoveredAt(-50), age: time.Hour, want: tick},
-		"a peer without an account":     {relative: recoveredAt(-50), peer: &Status{Leader: "a"}, want: restartSearchTime + decisionLimit},
+		"a silent peer":                 {relative: recoveredAt(-50), silent: true, want: restartSearchTime + decisionLimit},
 		"no response to the RPC":        {relative: recoveredAt(-50), unreachable: true, want: restartSearchTime + decisionLimit},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -71,17 +72,21 @@ func TestGate(t *testing.T) {
 				if c.searched > 0 {
 					time.AfterFunc(c.searched, func() { close(searched) })
 				}
-				m := &Monitor{
-					Gate: NewGate(), Searched: searched, Pool: meetingPool{fakePool{successor: c.relative}, epoch.Add(c.met)}, Now: time.Now, Logger: discard,
-					Status:    statusFrom(map[string]Status{"b": *cmp.Or(c.peer, new(without("", -100, 1000)))}),
-					HasLeader: func() bool { return c.led.Equal(epoch) || time.Since(epoch) >= c.elected },
-					Voters:    func() []string { return []string{"a", "b", "c"} }, Notify: func(gossip.ForeignServer) {},
-					StatusOf: func(context.Context, gossip.ForeignServer) (Status, error) {
+				m := (&fakeServer{
+					pool:      meetingPool{fakePool{successor: c.relative}, epoch.Add(c.met)},
+					others:    map[string]Status{"b": *cmp.Or(c.peer, new(without("", -100, 1000)))},
+					hasLeader: func() bool { return c.led.Equal(epoch) || time.Since(epoch) >= c.elected },
+					voters:    []string{"a", "b", "c"},
+					outside: func(context.Context, string) (Status, error) {
 						if c.unreachable {
 							return Status{}, errSilent
 						}
-						return Status{Cluster: "new", Now: time.Now(), Account: &Account{Age: c.age}}, nil
+						return Status{Cluster: "new", Now: time.Now(), Account: Account{Age: c.age}}, nil
 					},
+				}).monitor()
+				m.Searched = searched
+				if c.silent {
+					m.Inspector = statuses{}
 				}
 				led := cmp.Or(c.led, second(-100))
 				if c.empty {
@@ -142,24 +147,24 @@ func TestRecoveryWithinTheRoundedSecond(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := &Monitor{
-					Pool: fakePool{successor: gossip.ForeignServer{Cluster: "new", Successor: true, Recovered: second(11)}}, Logger: discard,
-					HasLeader: func() bool { return time.Now().After(second(10)) },
-					Voters:    func() []string { return []string{"a"} }, Notify: func(gossip.ForeignServer) {},
-					Now: func() time.Time {
+				m := (&fakeServer{
+					pool:      fakePool{successor: gossip.ForeignServer{Cluster: "new", Successor: true, Recovered: second(11)}},
+					hasLeader: func() bool { return time.Now().After(second(10)) },
+					voters:    []string{"a"},
+					now: func() time.Time {
 						if time.Now().Before(second(15)) {
 							return time.Now()
 						}
 						return time.Now().Add(c.step)
 					},
-					StatusOf: func(context.Context, gossip.ForeignServer) (Status, error) {
-						s := Status{Cluster: "new", Now: time.Now(), Account: new(Account)}
+					outside: func(context.Context, string) (Status, error) {
+						s := Status{Cluster: "new", Now: time.Now()}
 						if c.began > 0 {
 							s.Account.Age = time.Since(epoch) - c.began
 						}
 						return s, nil
 					},
-				}
+				}).monitor()
 				m.Load(second(-100), time.Time{})
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()

@@ -9,7 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/backoff"
 )
 
@@ -22,6 +24,17 @@ type Pool interface {
 	Duplicates() []string
 }
 
+// Raft is the part of a server's [consensus.Node] that a [Monitor] uses.
+type Raft interface {
+	Leader() (id string, ok bool)
+	Peers() []consensus.Peer
+	OpenedIndex() uint64
+	Stats() consensus.Stats
+}
+
+// Cluster tells the other servers that a recovery has replaced their cluster; see membership.Cluster.
+type Cluster interface{ AnnounceSuccessor(gossip.ForeignServer) }
+
 // Monitor decides whether a running server must stop. It records the periods in which the server's
 // cluster had no leader. The server must stop in two cases:
 //
@@ -31,31 +44,16 @@ type Monitor struct {
 	Dir  Dir
 	Pool Pool
 	// Address is this server's advertised server address.
-	Address string
-	// OpenedIndex is the index of the last Raft log entry that the server had when this process
-	// started. LastIndex returns the current last index.
-	OpenedIndex uint64
-	LastIndex   func() uint64
-	// HasLeader reports whether this server knows a leader. Voters returns the node IDs of the
-	// voters in its Raft configuration.
-	HasLeader func() bool
-	Voters    func() []string
-	// Recovering reports whether a recovery has yet to read the record of [Dir.SetUpgraded]. It may
-	// be nil.
-	Recovering func() bool
-	// Status requests the status of a server of this cluster. StatusOf does the same for a server
-	// of another cluster.
-	Status   StatusFunc
-	StatusOf func(context.Context, gossip.ForeignServer) (Status, error)
-	// StatusAt requests the status of another process that has this server's node ID.
-	StatusAt AddressFunc
-	// Notify tells the other servers of this cluster that a recovery has replaced their cluster.
-	// Its argument is a server of the recovered cluster.
-	Notify func(gossip.ForeignServer)
-	// Gate delays this server's leadership until the Monitor has decided. It may be nil.
+	Address   string
+	Raft      Raft
+	Machine   *state.Machine
+	Cluster   Cluster
+	Inspector Inspector
+	Outside   Outside
+	// Gate delays this server's leadership until the Monitor has decided.
 	Gate *Gate
 	// Searched is closed once this server has contacted all the agents that it knew at its start,
-	// which ends its search for a recovered cluster early. It may be nil.
+	// which ends its search for a recovered cluster early. It may be nil, if the server cannot tell.
 	Searched <-chan struct{}
 	// Now returns the wall-clock time.
 	Now    func() time.Time
@@ -101,6 +99,21 @@ func (m *Monitor) Load(led, recovered time.Time) {
 	}
 }
 
+func (m *Monitor) hasLeader() bool {
+	_, known := m.Raft.Leader()
+	return known
+}
+
+// voters returns the node IDs of the voters in this server's Raft configuration.
+func (m *Monitor) voters() (ids []string) {
+	for _, peer := range m.Raft.Peers() {
+		if peer.Voter {
+			ids = append(ids, peer.ID)
+		}
+	}
+	return ids
+}
+
 func (m *Monitor) store(list Outages, led time.Time) {
 	if err := m.Dir.storeOutages(list, led); err != nil {
 		m.Logger.Warn("cannot record when this server had a leader", "error", err)
@@ -109,9 +122,9 @@ func (m *Monitor) store(list Outages, led time.Time) {
 
 // Account returns the outages, uptime and moves that this server reports to other servers in its
 // status.
-func (m *Monitor) Account() *Account {
+func (m *Monitor) Account() Account {
 	confirmed, ended, current := m.outages()
-	a := &Account{Outages: slices.Concat(confirmed, ended, current).newest(), Address: m.Address, Uptime: time.Since(m.started), Moves: m.completedMoves()}
+	a := Account{Outages: slices.Concat(confirmed, ended, current).newest(), Address: m.Address, Uptime: time.Since(m.started), Moves: m.completedMoves()}
 	if !m.recovered.IsZero() {
 		a.Age = max(time.Since(m.recovered), 1)
 	}
@@ -141,7 +154,7 @@ func (m *Monitor) current() Outages {
 // begin. It returns zero if the server has no leader now. The result may be too short, but is never
 // too long.
 func (m *Monitor) Led() time.Duration {
-	if !m.HasLeader() {
+	if !m.hasLeader() {
 		return 0
 	}
 	m.mu.Lock()
@@ -150,6 +163,17 @@ func (m *Monitor) Led() time.Duration {
 		return 0
 	}
 	return time.Since(m.ledSince)
+}
+
+// Recovered returns how long ago a recovery created this server's cluster, or zero if none did.
+func (m *Monitor) Recovered() time.Duration {
+	if !m.recovered.IsZero() {
+		return time.Since(m.recovered)
+	}
+	if self := m.Pool.Self(); !self.Recovered().IsZero() {
+		return m.Now().Sub(self.Recovered())
+	}
+	return 0
 }
 
 // isPaused reports whether this server may have been without a leader for searchTime, by either
@@ -215,7 +239,7 @@ type relativeTimes struct{ met, asked time.Time }
 // their delays would look like outages.
 func (m *Monitor) observe(ctx context.Context) {
 	for backoff.Sleep(ctx, tick) {
-		if m.HasLeader() {
+		if m.hasLeader() {
 			m.mu.Lock()
 			if m.isPaused() {
 				m.ledSince = time.Now()
@@ -235,12 +259,12 @@ func (m *Monitor) record(ctx context.Context) {
 	var noted time.Time
 	for tries := 0; backoff.Sleep(ctx, tick); {
 		confirmed, ended, current := m.outages()
-		if len(current) > 0 || !m.HasLeader() {
+		if len(current) > 0 || !m.hasLeader() {
 			continue
 		}
 		now := m.Now().Round(0)
 		if len(ended) > 0 {
-			outages, proven := commonOutages(ended, m.Pool.Self().ID, m.Voters(), Poll(ctx, statusTimeout, m.livePeers(), m.Status))
+			outages, proven := commonOutages(ended, m.Pool.Self().ID, m.voters(), Poll(ctx, statusTimeout, m.livePeers(), m.Inspector.RecoveryStatus))
 			if tries++; proven || tries == confirmTries {
 				if proven {
 					confirmed = slices.Concat(confirmed, outages).newest()
@@ -298,8 +322,8 @@ func (m *Monitor) judge(ctx context.Context, r gossip.ForeignServer, a *relative
 	defer cancel()
 	// Ask the recovered cluster's server by RPC. Gossip about it may be outdated, and does not
 	// prove that the sender has a server certificate.
-	s, err := m.StatusOf(ctx, r)
-	if err != nil || s.Cluster != r.Cluster || s.Account == nil {
+	s, err := m.Outside.RecoveryStatus(ctx, r.ID, r.ServerAddress)
+	if err != nil || s.Cluster != r.Cluster {
 		return undecided, began
 	}
 	byAge := m.Now().Round(0).Add(-cmp.Or(s.Account.Age, s.Now.Sub(r.Recovered)))
@@ -337,13 +361,13 @@ func (m *Monitor) outagesAround(ctx context.Context, t time.Time, alone bool) (_
 		return confirmed, true
 	}
 	fellows := m.livePeers()
-	others := Poll(ctx, statusTimeout, fellows, m.Status)
-	outages, proven := commonOutages(own, m.Pool.Self().ID, m.Voters(), others)
+	others := Poll(ctx, statusTimeout, fellows, m.Inspector.RecoveryStatus)
+	outages, proven := commonOutages(own, m.Pool.Self().ID, m.voters(), others)
 	for _, id := range fellows {
 		s, responded := others[id]
 		alone = alone && responded && s.Leader == ""
 	}
-	return outages, proven || (alone && current.contains(t) && !m.HasLeader())
+	return outages, proven || (alone && current.contains(t) && !m.hasLeader())
 }
 
 // stop notifies the other servers that the cluster of r has replaced this cluster, records that on
@@ -354,7 +378,7 @@ func (m *Monitor) stop(ctx context.Context, r gossip.ForeignServer, began time.T
 	led := m.lastLeaderWall
 	m.mu.Unlock()
 	replaced := &ReplacedError{Cluster: m.Pool.Self().Tags[gossip.ClusterTag], Successor: r.Name, Recovered: began, Led: led, Dir: m.Dir}
-	m.Notify(r)
+	m.Cluster.AnnounceSuccessor(r)
 	err := m.Dir.write(replacedFile, replaced)
 	backoff.Sleep(ctx, noticeTime)
 	return errors.Join(replaced, err)

@@ -83,7 +83,7 @@ func (m *Monitor) loadMoves() {
 	maps.DeleteFunc(m.forks, func(address string, _ uint64) bool { return m.former[address].IsZero() })
 	m.lastAddress, m.moved = m.Dir.MovedFrom(m.Address)
 	if m.moved {
-		m.forks[m.lastAddress] = m.OpenedIndex
+		m.forks[m.lastAddress] = m.Raft.OpenedIndex()
 	}
 }
 
@@ -130,7 +130,7 @@ func (m *Monitor) formerAddresses() moves {
 func (m *Monitor) recordAddress(ctx context.Context) {
 	var err error
 	if _, moved := m.Dir.MovedFrom(m.Address); moved {
-		for !m.HasLeader() {
+		for !m.hasLeader() {
 			if !backoff.Sleep(ctx, tick) {
 				return
 			}

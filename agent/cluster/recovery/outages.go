@@ -45,13 +45,11 @@ func (list Outages) newest() Outages { return list[max(len(list)-maxOutages, 0):
 func commonOutages(own Outages, self string, voters []string, others map[string]Status) (outages Outages, proven bool) {
 	outages = own
 	for _, s := range others {
-		if s.Account != nil {
-			outages = outages.intersect(s.Account.Outages)
-		}
+		outages = outages.intersect(s.Account.Outages)
 	}
 	silent := 0
 	for _, id := range voters {
-		if id != self && others[id].Account == nil {
+		if _, responded := others[id]; id != self && !responded {
 			silent++
 		}
 	}

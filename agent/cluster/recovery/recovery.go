@@ -23,10 +23,8 @@ type Status struct {
 	Voters          []string
 	LastIndex       uint64
 	// Now is the server's wall-clock time.
-	Now time.Time
-	// Account holds the server's outages, uptime and changes of address. It is nil for a server of
-	// release 0.8 or earlier.
-	Account *Account
+	Now     time.Time
+	Account Account
 }
 
 // Account is the part of a server's status from which other servers decide whether they must stop:
@@ -40,11 +38,11 @@ type Account struct {
 	// wrong during the recovery.
 	Age time.Duration `json:",omitempty"`
 	// Address is the server's advertised server address, and Uptime is the monotonic time since it
-	// opened its Raft data. Releases up to 0.9 send neither.
+	// opened its Raft data.
 	Address string        `json:",omitempty"`
 	Uptime  time.Duration `json:",omitempty"`
 	// Moves lists the addresses at which the server's data directory was used before, and when it
-	// was moved from each. Releases up to 0.10 neither record nor send it.
+	// was moved from each.
 	Moves map[string]Move `json:",omitempty"`
 }
 
@@ -57,8 +55,16 @@ type Move struct {
 	Age time.Duration
 }
 
-// StatusFunc requests the status of the server with a node ID.
-type StatusFunc func(ctx context.Context, id string) (Status, error)
+// Inspector requests the status of a server in the gossip pool; see membership.Inspector.
+type Inspector interface {
+	RecoveryStatus(ctx context.Context, id string) (Status, error)
+}
+
+// Outside requests the status of the server at an address, which may belong to any cluster; see
+// membership.Outside. The request fails if that server has another node ID than id.
+type Outside interface {
+	RecoveryStatus(ctx context.Context, id, address string) (Status, error)
+}
 
 // liveOthers returns the node IDs of the live servers, other than self, for which match returns
 // true.

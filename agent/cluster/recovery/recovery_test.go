@@ -32,7 +32,7 @@ func during(seconds ...int) (list Outages) {
 }
 
 func without(leader string, seconds ...int) Status {
-	return Status{Cluster: "old", Leader: leader, Account: &Account{Outages: during(seconds...)}}
+	return Status{Cluster: "old", Leader: leader, Account: Account{Outages: during(seconds...)}}
 }
 
 func server(id string, tags ...string) gossip.Member {
@@ -41,15 +41,6 @@ func server(id string, tags ...string) gossip.Member {
 		m.Tags[pair[0]] = pair[1]
 	}
 	return m
-}
-
-func statusFrom(all map[string]Status) StatusFunc {
-	return func(_ context.Context, id string) (Status, error) {
-		if s, ok := all[id]; ok {
-			return s, nil
-		}
-		return Status{}, errSilent
-	}
 }
 
 func TestCommon(t *testing.T) {
@@ -65,7 +56,6 @@ func TestCommon(t *testing.T) {
 		"two of three":          {"a b c", map[string]Status{"b": without("", 0, 20, 40, 60)}, during(10, 20, 40, 50), true},
 		"two of five":           {"a b c d e", map[string]Status{"b": without("", 0, 60)}, during(10, 50), false},
 		"one had a leader":      {"a b c", map[string]Status{"b": without("", 0, 60), "c": without("c")}, nil, true},
-		"an earlier release":    {"a b c", map[string]Status{"b": {}}, during(10, 50), false},
 		"a non-voter's witness": {"a b c", map[string]Status{"x": without("", 0, 30)}, during(10, 30), false},
 		"no configuration":      {"", nil, during(10, 50), false},
 	} {
@@ -151,19 +141,12 @@ func TestTurn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				searching, tag := make(chan struct{}), ""
+				searching, members := make(chan struct{}), &turnPool{first: c.first, then: c.then}
 				close(searching)
 				var log strings.Builder
 				turn := &Turn{
-					ID: "a", Rank: Rank{Term: 1, Index: 5, At: 100}, Listed: strings.Fields(c.listed), Status: statusFrom(c.status), Searching: searching,
-					Logger:   slog.New(slog.NewTextHandler(&log, nil)),
-					Announce: func(value string) error { tag = value; return nil },
-					Servers: func() []gossip.Member {
-						if c.then != nil && time.Since(epoch) > time.Second {
-							return c.then
-						}
-						return c.first
-					},
+					ID: "a", Rank: Rank{Term: 1, Index: 5, At: 100}, Listed: strings.Fields(c.listed), Pool: members, Inspector: statuses(c.status), Searching: searching,
+					Logger: slog.New(slog.NewTextHandler(&log, nil)),
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), repeatInterval*3/2)
 				defer cancel()
@@ -175,8 +158,8 @@ func TestTurn(t *testing.T) {
 					}
 				case err != nil || outcome != c.outcome:
 					t.Errorf("got %v, %v; waits for %+v", outcome, err, turn.Waiting())
-				case outcome == Recover && (time.Since(epoch) < searchTime || !parseRank(tag).begun):
-					t.Errorf("it recovers after %v, with the tag %q", time.Since(epoch), tag)
+				case outcome == Recover && (time.Since(epoch) < searchTime || !parseRank(members.tag).begun):
+					t.Errorf("it recovers after %v, with the tag %q", time.Since(epoch), members.tag)
 				}
 			})
 		})
@@ -210,7 +193,7 @@ func TestMonitor(t *testing.T) {
 	for name, c := range map[string]struct {
 		leaderAt, leaderUntil int
 		others                others
-		silent, earlier, of08 bool
+		silent, earlier       bool
 		skew                  int // the current error of the other cluster's clock
 		age                   time.Duration
 		stopsAt               int
@@ -223,9 +206,7 @@ func TestMonitor(t *testing.T) {
 		"the cluster kept its leader": {leaderAt: never, others: others{"b": without("", -10, never)}},
 		"it has caught up":            {leaderAt: 2, leaderUntil: never, others: others{"b": without("b")}},
 		"it had caught up":            {leaderAt: 2, leaderUntil: 4},
-		"among earlier releases":      {leaderAt: 2, leaderUntil: never, others: others{"b": {Leader: "b"}}},
 		"an earlier history":          {leaderAt: never, earlier: true},
-		"a successor of 0.8":          {leaderAt: never, of08: true},
 		"a slow clock":                {leaderAt: 2, leaderUntil: never, others: others{"b": without("a", -100, 2)}, skew: -60},
 		"a fast clock":                {leaderAt: never, skew: 60},
 		"a corrected clock":           {leaderAt: 2, leaderUntil: never, others: others{"b": without("a", -100, 2)}, age: time.Second},
@@ -237,25 +218,21 @@ func TestMonitor(t *testing.T) {
 				if len(c.others) > 0 || c.silent {
 					pool.fellows = []gossip.Member{server("b", gossip.ClusterTag, "old")}
 				}
-				notified := false
-				m := &Monitor{
-					Dir: dir, Pool: pool, Status: statusFrom(c.others), Now: time.Now, Logger: discard,
-					HasLeader: func() bool { return time.Now().After(second(c.leaderAt)) && time.Now().Before(second(c.leaderUntil)) },
-					Voters:    func() []string { return []string{"a", "b", "c"} },
-					Notify:    func(gossip.ForeignServer) { notified = true },
-					StatusOf: func(context.Context, gossip.ForeignServer) (Status, error) {
-						if c.of08 {
-							return Status{Cluster: "new", Now: time.Now()}, nil
-						}
-						return Status{Cluster: "new", Now: time.Now().Add(time.Duration(c.skew) * time.Second), Account: &Account{Age: c.age}}, nil
+				s := &fakeServer{
+					dir: dir, pool: pool, others: c.others,
+					hasLeader: func() bool { return time.Now().After(second(c.leaderAt)) && time.Now().Before(second(c.leaderUntil)) },
+					voters:    []string{"a", "b", "c"},
+					outside: func(context.Context, string) (Status, error) {
+						return Status{Cluster: "new", Now: time.Now().Add(time.Duration(c.skew) * time.Second), Account: Account{Age: c.age}}, nil
 					},
 				}
+				m := s.monitor()
 				m.Load(second(-100), time.Time{})
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				_, stopped := errors.AsType[*ReplacedError](m.Run(ctx))
-				if at := int(time.Since(epoch).Seconds()); stopped != (c.stopsAt > 0) || stopped && at != c.stopsAt || notified != stopped || dir.Replaced() != stopped {
-					t.Errorf("stopped: %t at second %d, notified: %t, recorded: %t", stopped, at, notified, dir.Replaced())
+				if at := int(time.Since(epoch).Seconds()); stopped != (c.stopsAt > 0) || stopped && at != c.stopsAt || s.notified != stopped || dir.Replaced() != stopped {
+					t.Errorf("stopped: %t at second %d, notified: %t, recorded: %t", stopped, at, s.notified, dir.Replaced())
 				}
 				if err := dir.CheckReplaced(ctx, nil, nil); stopped && strings.Contains(err.Error(), "may have acknowledged writes") != (c.leaderAt != never) {
 					t.Errorf("the next start fails with: %v", err)
@@ -271,7 +248,7 @@ func TestMonitor(t *testing.T) {
 func TestAccount(t *testing.T) {
 	dir := Dir(t.TempDir())
 	synctest.Test(t, func(t *testing.T) {
-		empty, founder := &Monitor{Dir: dir, Now: time.Now}, &Monitor{Now: time.Now}
+		empty, founder := (&fakeServer{dir: dir}).monitor(), new(fakeServer).monitor()
 		empty.Load(time.Time{}, time.Time{})
 		founder.Load(time.Now(), time.Now())
 		time.Sleep(time.Minute)
@@ -301,16 +278,16 @@ func TestLed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := &Monitor{
-					Pool: fakePool{}, Logger: discard, Voters: func() []string { return []string{"a"} },
-					HasLeader: func() bool { return !time.Now().Before(second(10)) && !c.leaderless.contains(time.Now()) },
-					Now: func() time.Time {
+				m := (&fakeServer{
+					pool: fakePool{}, voters: []string{"a"},
+					hasLeader: func() bool { return !time.Now().Before(second(10)) && !c.leaderless.contains(time.Now()) },
+					now: func() time.Time {
 						if time.Now().Before(second(40)) {
 							return time.Now()
 						}
 						return time.Now().Add(c.step)
 					},
-				}
+				}).monitor()
 				m.Load(second(-1), time.Time{})
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
@@ -327,18 +304,16 @@ func TestCheckReplaced(t *testing.T) {
 		peers  map[string]Status
 		starts bool
 	}{
-		"no peer":                       {},
-		"a peer that was replaced too":  {peers: map[string]Status{"b": without("b", 0, 100)}},
-		"a peer of another cluster":     {peers: map[string]Status{"b": {Cluster: "new", Leader: "b"}}},
-		"a leaderless earlier release":  {peers: map[string]Status{"b": {Cluster: "old"}}},
-		"an earlier release that works": {map[string]Status{"b": {Cluster: "old", Leader: "b"}}, true},
-		"a peer that had a leader":      {map[string]Status{"b": without("", 60, 100)}, true},
+		"no peer":                      {},
+		"a peer that was replaced too": {peers: map[string]Status{"b": without("b", 0, 100)}},
+		"a peer of another cluster":    {peers: map[string]Status{"b": {Cluster: "new", Leader: "b"}}},
+		"a peer that had a leader":     {map[string]Status{"b": without("", 60, 100)}, true},
 	} {
 		dir := Dir(t.TempDir())
 		if err := dir.write(replacedFile, &ReplacedError{Cluster: "old", Successor: "s9", Recovered: second(50)}); err != nil {
 			t.Fatal(err)
 		}
-		err := dir.CheckReplaced(t.Context(), []string{"b"}, statusFrom(c.peers))
+		err := dir.CheckReplaced(t.Context(), map[string]string{"b": "b"}, statusFrom(c.peers))
 		if (err == nil) != c.starts || dir.Replaced() == c.starts || err != nil && !strings.Contains(err.Error(), "move "+string(dir)+" away") {
 			t.Errorf("%s: got %v", name, err)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -56,17 +57,32 @@ func (w Wait) on(servers ...string) Wait {
 	return w
 }
 
+// TurnPool is the part of the gossip pool that a [Turn] uses.
+type TurnPool interface {
+	Self() gossip.Member
+	Servers() []gossip.Member
+	SetTags(tags map[string]string) error
+}
+
+// Announce sets this server's [gossip.RecoveringTag] to value, or removes the tag if value is empty.
+func Announce(pool TurnPool, value string) error {
+	tags := maps.Clone(pool.Self().Tags)
+	tags[gossip.RecoveringTag] = value
+	if value == "" {
+		delete(tags, gossip.RecoveringTag)
+	}
+	return pool.SetTags(tags)
+}
+
 // Turn decides whether a server that an operator has prepared for a recovery may begin it.
 type Turn struct {
 	// ID is this server's node ID. Rank says how recent its data is. Listed holds the node IDs that
 	// the operator has written into its peers.json.
-	ID     string
-	Rank   Rank
-	Listed []string
-	// Servers lists the servers in the gossip pool, and Announce sets this server's [gossip.RecoveringTag].
-	Servers  func() []gossip.Member
-	Announce func(tag string) error
-	Status   StatusFunc
+	ID        string
+	Rank      Rank
+	Listed    []string
+	Pool      TurnPool
+	Inspector Inspector
 	// Searching is closed once the agent has begun to contact its join addresses, and so can find a
 	// running cluster.
 	Searching <-chan struct{}
@@ -89,7 +105,7 @@ func (t *Turn) Waiting() Wait {
 // cluster with a leader, it returns Cancel or Yield, together with that leader. It looks for other
 // servers at the addresses of its last known gossip members and in retry_join.
 func (t *Turn) Await(ctx context.Context) (Outcome, gossip.Member, error) {
-	if err := t.Announce(t.Rank.tag()); err != nil {
+	if err := Announce(t.Pool, t.Rank.tag()); err != nil {
 		return Cancel, gossip.Member{}, fmt.Errorf("cannot announce the prepared recovery: %w", err)
 	}
 	t.Logger.Info("this server is prepared for a recovery, and looks for a running cluster first")
@@ -100,8 +116,8 @@ func (t *Turn) Await(ctx context.Context) (Outcome, gossip.Member, error) {
 	t.newer = map[string]bool{}
 	var logged time.Time
 	for clear := time.Now(); backoff.Sleep(ctx, tick); {
-		servers := t.Servers()
-		running := Poll(ctx, statusTimeout, liveOthers(servers, t.ID, func(m gossip.Member) bool { return m.Tags[gossip.RecoveringTag] == "" }), t.Status)
+		servers := t.Pool.Servers()
+		running := Poll(ctx, statusTimeout, liveOthers(servers, t.ID, func(m gossip.Member) bool { return m.Tags[gossip.RecoveringTag] == "" }), t.Inspector.RecoveryStatus)
 		if leader, ok := findLeader(servers, running); ok {
 			return t.outcomeWithLeader(leader, servers, running[leader.ID]), leader, nil
 		}
@@ -115,7 +131,7 @@ func (t *Turn) Await(ctx context.Context) (Outcome, gossip.Member, error) {
 		if t.waiting.Store(&wait); time.Since(clear) >= searchTime && ctx.Err() == nil {
 			begun := t.Rank
 			begun.begun = true
-			return Recover, gossip.Member{}, t.Announce(begun.tag())
+			return Recover, gossip.Member{}, Announce(t.Pool, begun.tag())
 		}
 	}
 	return Cancel, gossip.Member{}, ctx.Err()

@@ -29,10 +29,10 @@ func (d Dir) SetUpgraded(upgraded bool) error {
 // only release 0.15 has used.
 func (d Dir) Upgraded() bool { return d.read(upgradedFile, new(struct{})) == nil }
 
-// recordUpgrade calls [Dir.SetUpgraded] once the server has a leader. After an error, it tries again
-// at the next tick.
+// recordUpgrade calls [Dir.SetUpgraded] once the server has a leader, and no recovery has yet to read
+// the record. After an error, it tries again at the next tick.
 func (m *Monitor) recordUpgrade(ctx context.Context) {
-	for done := m.Recovering == nil || m.Dir.Upgraded(); !done && backoff.Sleep(ctx, tick); {
-		done = !m.Recovering() && m.HasLeader() && m.Dir.SetUpgraded(true) == nil
+	for done := m.Dir.Upgraded(); !done && backoff.Sleep(ctx, tick); {
+		done = !m.Machine.View().Recovered() && m.hasLeader() && m.Dir.SetUpgraded(true) == nil
 	}
 }

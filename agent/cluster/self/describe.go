@@ -2,6 +2,7 @@ package self
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/cluster/leader"
@@ -21,7 +22,7 @@ import (
 type Describer struct {
 	Config *config.Config
 	Pool   *membership.Members
-	WAN    *wan.Pool // may be nil
+	WAN    *wan.Pool
 	// Replica is a server's copy of the replicated state. It is nil on a client agent.
 	Replica *replica.Store
 	// Autopilot and Sessions provide the server health and the number of session TTLs, which only
@@ -32,13 +33,10 @@ type Describer struct {
 	// CacheCounts holds the counters of the agent's discovery caches.
 	CacheCounts *clientcache.Counts
 	Certs       *certs.Store
-	// Node returns the agent's node as it should currently appear in the catalog.
-	Node func() *catalog.Node
-	// Debug reports whether enable_debug is on now.
-	Debug func() bool
-	// Running returns the configuration as of the last reload. If Running is nil, Config is used
-	// instead.
-	Running func() *config.Config
+	// Node holds the agent's node as it should currently appear in the catalog.
+	Node *atomic.Pointer[catalog.Node]
+	// Running holds the configuration as of the last reload.
+	Running *atomic.Pointer[config.Config]
 }
 
 // Registry reports the numbers of services and checks that are registered with this agent.
@@ -55,9 +53,6 @@ func (d *Describer) Members() []apitype.Member {
 
 // MembersWAN lists the servers of all datacenters. It returns nil if this agent is not in a WAN pool.
 func (d *Describer) MembersWAN() []apitype.Member {
-	if d.WAN == nil {
-		return nil
-	}
 	var out []apitype.Member
 	for _, s := range d.WAN.Members() {
 		out = append(out, asMember(s.Member))
@@ -87,7 +82,7 @@ func (d *Describer) Self() apitype.Self {
 		Datacenter: c.Datacenter, PrimaryDatacenter: c.PrimaryDatacenter,
 		NodeName: c.NodeName, NodeID: d.Pool.ID, Server: c.Server,
 		Version: version.Consul, Revision: version.Revision(), BuildDate: date, MusterVersion: version.Muster,
-		Meta: d.Node().Meta, Debug: d.debugConfig(), Stats: d.stats(), Member: asMember(d.Pool.Self()),
+		Meta: d.Node.Load().Meta, Debug: d.debugConfig(), Stats: d.stats(), Member: asMember(d.Pool.Self()),
 		Coordinate: d.coordinate(),
 	}
 }

@@ -81,7 +81,7 @@ func (w partWriter) Write(data []byte) (int, error) {
 // from the catalog. It is also called after a restore has returned an error, because that restore
 // may still take effect.
 func (a *Manager) announce() {
-	if err := a.Replaced(); err != nil {
+	if err := a.Cluster.AnnounceReplaced(); err != nil {
 		a.Logger.Warn("cannot notify agents of the snapshot restore; their newer registrations return with the next anti-entropy sync", "error", err)
 	}
 }

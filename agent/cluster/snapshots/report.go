@@ -27,7 +27,7 @@ func (a *Manager) plan(view *state.View, keep, revive bool, report *apitype.Rest
 			return nil, &mvcc.Error{Code: mvcc.CodeOf(err), Text: fmt.Sprintf(
 				"cannot keep the current traffic policies: %v; finish the upgrade, or use -discard-registrations (?discard-registrations in the HTTP API)", err)}
 		}
-	case a.RequireVersion != nil && a.RequireVersion(state.TokenRecordsVersion) != nil:
+	case a.Versions.Require(state.TokenRecordsVersion) != nil:
 		// Neither field would change the result, because no deletion has been recorded yet either.
 		restore.KeepPolicies, restore.ReviveTokens = false, false
 	}

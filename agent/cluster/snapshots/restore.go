@@ -171,7 +171,7 @@ func (f spooled) drop() {
 // spool copies a snapshot to a temporary file. It verifies the stream as it arrives, so
 // invalid data takes neither disk space nor memory.
 func (a *Manager) spool(r io.Reader) (spooled, error) {
-	f, err := a.TempFile()
+	f, err := a.Dir.TempFile()
 	if err != nil {
 		return spooled{}, err
 	}

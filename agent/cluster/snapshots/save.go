@@ -7,8 +7,8 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"os"
 
+	"github.com/muster-sd/muster/agent/process/datadir"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/routing/forward"
 	"github.com/muster-sd/muster/agent/routing/remote"
@@ -20,24 +20,30 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
+// Members returns the address of a server's server port; see membership.Members.
+type Members interface{ ServerAddress(id string) string }
+
+// Cluster notifies all agents that the state was replaced; see membership.Cluster.
+type Cluster interface{ AnnounceReplaced() error }
+
+// Versions fails unless all servers support a protocol version; see membership.Versions.
+type Versions interface{ Require(version int) error }
+
 // Config configures a [Manager].
 type Config struct {
 	// Version is the Muster version.
 	Version string
 	// Servers sends requests to the other servers.
 	Servers *forward.Store
-	// Remote reaches other datacenters. It may be nil.
+	// Remote reaches other datacenters.
 	Remote *remote.Router
 	// Replica is this server's replica of the state. It is nil on a client agent.
-	Replica *replica.Store
-	// Address returns the address of the server port of the server with the given ID.
-	Address func(id string) string
-	// TempFile creates a temporary file for data that does not outlive the agent.
-	TempFile func() (*os.File, error)
-	// Replaced notifies all agents that the state was replaced.
-	Replaced func() error
-	// RequireVersion fails unless all servers support a protocol version. It may be nil.
-	RequireVersion func(version int) error
+	Replica  *replica.Store
+	Members  Members
+	Cluster  Cluster
+	Versions Versions
+	// Dir holds the temporary files. It is nil if the agent has no data directory.
+	Dir *datadir.Dir
 	// ServesEtcd and ServesZooKeeper are set if this server listens for etcd and ZooKeeper clients,
 	// respectively.
 	ServesEtcd, ServesZooKeeper bool
@@ -57,7 +63,7 @@ var _ apitype.Snapshots = (*Manager)(nil)
 
 // New returns a Manager. The caller must close it.
 func New(cfg Config) *Manager {
-	return &Manager{Config: cfg, uploads: uploads{tempFile: cfg.TempFile}, restoring: make(chan struct{}, 1)}
+	return &Manager{Config: cfg, uploads: uploads{tempFile: cfg.Dir.TempFile}, restoring: make(chan struct{}, 1)}
 }
 
 // Close discards the uploads in progress from other agents.
@@ -135,7 +141,7 @@ func (a *Manager) meta() state.SnapshotFileMeta {
 		if !p.Voter {
 			suffrage = 1
 		}
-		m.Configuration.Servers = append(m.Configuration.Servers, state.SnapshotFileServer{Suffrage: suffrage, ID: p.ID, Address: a.Address(p.ID)})
+		m.Configuration.Servers = append(m.Configuration.Servers, state.SnapshotFileServer{Suffrage: suffrage, ID: p.ID, Address: a.Members.ServerAddress(p.ID)})
 	}
 	return m
 }

@@ -11,7 +11,7 @@ import (
 // admitStores rejects a restore that some server could not load. Unless discard is true, it also
 // rejects a restore that would erase all etcd or ZooKeeper data.
 func (a *Manager) admitStores(view *state.View, discard bool) error {
-	if err := admitVersion(view, a.Replica.Machine.View(), a.RequireVersion); err != nil {
+	if err := admitVersion(view, a.Replica.Machine.View(), a.Versions.Require); err != nil {
 		return err
 	}
 	if missing := view.MissingStores(a.Replica.Machine.View()); len(missing) > 0 && !discard {
@@ -27,7 +27,7 @@ func (a *Manager) admitStores(view *state.View, discard bool) error {
 // it, including a server that is down, whose version gossip may not know.
 func admitVersion(view, current *state.View, require func(version int) error) error {
 	needed, cause := view.MinProtocol()
-	if proven, _ := current.MinProtocol(); needed <= proven || require == nil {
+	if proven, _ := current.MinProtocol(); needed <= proven {
 		return nil
 	}
 	if err := require(needed); err != nil {

@@ -21,6 +21,7 @@ import (
 type testServer struct {
 	*Responder
 	self    gossip.Member
+	cluster string
 	history int64
 	started time.Time
 	// leader is the server itself, another server, or nil.
@@ -32,15 +33,8 @@ type testServer struct {
 }
 
 func newServer(n byte, cluster string, history int64) *testServer {
-	s := &testServer{self: member(n, gossip.RoleServer, cluster), history: history, started: time.Now().Add(-time.Hour)}
-	zero := func() time.Duration { return 0 }
-	s.Responder = &Responder{
-		Raft: s, Members: s, Cluster: func() string { return cluster }, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
-		Led: func() time.Duration { return time.Since(s.started) }, Recovered: zero, Arrived: zero,
-		Call: func(ctx context.Context, _ string, query []byte) ([]byte, error) {
-			return s.leader.Load().call(ctx, query)
-		},
-	}
+	s := &testServer{self: member(n, gossip.RoleServer, cluster), cluster: cluster, history: history, started: time.Now().Add(-time.Hour)}
+	s.Responder = &Responder{Raft: s, Members: s, Cluster: s, History: s, Servers: s, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}
 	s.leader.Store(s)
 	s.term.Store(1)
 	s.last.Store(10)
@@ -71,6 +65,15 @@ func (s *testServer) Leader() (string, bool) {
 	return "", false
 }
 
+// Call sends an RPC to the leader.
+func (s *testServer) Call(ctx context.Context, _ string, query []byte) ([]byte, error) {
+	return s.leader.Load().call(ctx, query)
+}
+
+func (s *testServer) Text() string                { return s.cluster }
+func (s *testServer) Led() time.Duration          { return time.Since(s.started) }
+func (s *testServer) Recovered() time.Duration    { return 0 }
+func (s *testServer) Arrived() time.Duration      { return 0 }
 func (s *testServer) Leading() bool               { return s.leader.Load() == s }
 func (s *testServer) Term() uint64                { return s.term.Load() }
 func (s *testServer) Applied() uint64             { return s.last.Load() }
@@ -111,10 +114,7 @@ type testAgent struct {
 func newAgent(t *testing.T, path string, reachable ...*testServer) *testAgent {
 	a := &testAgent{reachable: reachable, excluded: map[netip.AddrPort]bool{}}
 	a.Witness = Open(Config{
-		Path: path, Pool: agentPool{a}, Moved: func() {}, Now: time.Now, Logger: slog.New(slog.DiscardHandler), JoinInterval: time.Second,
-		CallOutside: func(ctx context.Context, _, address string, query []byte) ([]byte, error) {
-			return reachable[slices.IndexFunc(reachable, func(s *testServer) bool { return s.self.ServerAddress() == address })].call(ctx, query)
-		},
+		Path: path, Pool: agentPool{a}, Outside: a, Moved: func() {}, Now: time.Now, Logger: slog.New(slog.DiscardHandler), JoinInterval: time.Second,
 		Disconnect: func(string) { a.change(func() { a.disconnected++ }) },
 		JoinList: func(context.Context) (all []netip.AddrPort) {
 			for _, s := range reachable {
@@ -132,6 +132,11 @@ func newAgent(t *testing.T, path string, reachable ...*testServer) *testAgent {
 	}
 	t.Cleanup(a.stop)
 	return a
+}
+
+// Call sends an RPC to one of the reachable servers.
+func (a *testAgent) Call(ctx context.Context, _, address string, query []byte) ([]byte, error) {
+	return a.reachable[slices.IndexFunc(a.reachable, func(s *testServer) bool { return s.self.ServerAddress() == address })].call(ctx, query)
 }
 
 func (a *testAgent) change(edit func()) {

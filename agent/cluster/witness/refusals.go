@@ -200,6 +200,6 @@ func (w *Witness) askAgain(ctx context.Context, server Server, pause time.Durati
 
 func (w *Witness) outside(id, address string) callFunc {
 	return func(ctx context.Context, query []byte) ([]byte, error) {
-		return w.CallOutside(ctx, id, address, query)
+		return w.Outside.Call(ctx, id, address, query)
 	}
 }

@@ -37,6 +37,22 @@ type Members interface {
 	Live() int
 }
 
+// Cluster returns the server's cluster ID, or "" while it has none; see membership.Cluster.
+type Cluster interface{ Text() string }
+
+// History returns the values for the fields of a [Statement] with the same names; see
+// recovery.Monitor.
+type History interface {
+	Led() time.Duration
+	Recovered() time.Duration
+	Arrived() time.Duration
+}
+
+// Servers sends an RPC to another server of the cluster; see forward.Store.
+type Servers interface {
+	Call(ctx context.Context, id string, query []byte) ([]byte, error)
+}
+
 // Responder makes a server's statements. Call [Responder.Load] before any other method.
 type Responder struct {
 	// Path is the file for the time of an operator's latest join. If it is empty, that time is not
@@ -44,12 +60,9 @@ type Responder struct {
 	Path    string
 	Raft    Raft
 	Members Members
-	// Cluster returns the server's cluster ID, or "" while it has none.
-	Cluster func() string
-	// Led, Recovered and Arrived return the values for the fields of a [Statement].
-	Led, Recovered, Arrived func() time.Duration
-	// Call sends an RPC to another server of the cluster.
-	Call func(ctx context.Context, id string, query []byte) ([]byte, error)
+	Cluster Cluster
+	History History
+	Servers Servers
 	// Now returns the wall-clock time.
 	Now    func() time.Time
 	Logger *slog.Logger
@@ -179,7 +192,7 @@ func pause(ctx context.Context, closing <-chan struct{}, limit time.Duration, le
 // state returns this server's statement for a request that arrived at the given time.
 func (s *Responder) state(ctx context.Context, r Request, arrived time.Time) (Statement, error) {
 	elapsed := time.Since(arrived) // taken first, because the agent needs a time that is not too late
-	self, cluster := s.Members.Self(), s.Cluster()
+	self, cluster := s.Members.Self(), s.Cluster.Text()
 	leader, known := s.Raft.Leader()
 	if cluster == "" || !known || (leader == self.ID && !s.Raft.Leading()) || (leader != self.ID && r.Relayed) {
 		return Statement{}, errNoLeader
@@ -194,7 +207,8 @@ func (s *Responder) state(ctx context.Context, r Request, arrived time.Time) (St
 		}
 	} else {
 		out = Statement{
-			Cluster: cluster, Lacks: lacks, Position: s.latestPosition(), Led: s.Led(), Recovered: s.Recovered(), Arrived: s.Arrived(),
+			Cluster: cluster, Lacks: lacks, Position: s.latestPosition(),
+			Led: s.History.Led(), Recovered: s.History.Recovered(), Arrived: s.History.Arrived(),
 			Now: s.Now(), RecoveredAt: self.Recovered(),
 		}
 		out.Voters, out.Live = s.addresses()
@@ -210,7 +224,7 @@ func (s *Responder) askLeader(ctx context.Context, leader string, r Request) (ou
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	r.Relayed = true
-	reply, err := s.Call(ctx, leader, method.Witness.Request(encode(r)))
+	reply, err := s.Servers.Call(ctx, leader, method.Witness.Request(encode(r)))
 	if err == nil {
 		err = json.Unmarshal(reply, &out)
 	}

@@ -29,6 +29,11 @@ type Pool interface {
 	Readmit(at netip.AddrPort)
 }
 
+// Outside sends an RPC to a server at an RPC address, on a new connection; see membership.Outside.
+type Outside interface {
+	Call(ctx context.Context, id, address string, query []byte) ([]byte, error)
+}
+
 // Config holds the dependencies of a [Witness].
 type Config struct {
 	// Path is the file for the memory. If it is empty, the memory is not saved.
@@ -36,9 +41,9 @@ type Config struct {
 	// Datacenter is the agent's datacenter. A saved memory of another datacenter is ignored.
 	Datacenter string
 	Pool       Pool
-	// CallOutside sends an RPC to a server at an RPC address, on a new connection.
-	CallOutside func(ctx context.Context, id, address string, query []byte) ([]byte, error)
-	// Disconnect closes the agent's RPC connections to a server.
+	Outside    Outside
+	// Disconnect is called when the agent begins to refuse a server, and must close the agent's RPC
+	// connections to that server.
 	Disconnect func(id string)
 	// JoinList returns the gossip addresses to which retry_join leads. It may call a cloud's API,
 	// so its result is reused for JoinInterval.

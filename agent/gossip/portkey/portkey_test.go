@@ -46,8 +46,10 @@ func (p *fakePool) Server(id string) (gossip.Member, bool) {
 
 func (p *fakePool) Size() int { return p.size }
 
+func (p *fakePool) RemoteServers() []gossip.Member { return p.remote }
+
 func (p *fakePool) gate() *Gate {
-	return &Gate{Pool: p, Remote: func() []gossip.Member { return p.remote }}
+	return &Gate{Pool: p, WAN: p}
 }
 
 func member(id, role string, status gossip.Status, proves bool) gossip.Member {

@@ -19,11 +19,18 @@ import (
 // Federation serves the requests that span all datacenters, on servers and client agents.
 type Federation struct {
 	Pool *Pool
-	// CallLocal calls the local server with a node ID, and CallRemote a server of o.Datacenter.
-	CallLocal  func(ctx context.Context, id string, call []byte) ([]byte, error)
-	CallRemote func(ctx context.Context, o mvcc.ReadOptions, m method.Method, server string, body []byte) ([]byte, error)
-	// AuthorizeKeyring checks the token of a keyring request from another datacenter.
-	AuthorizeKeyring func(ctx context.Context, token string, want acl.Access) error
+	// Local calls the server of this datacenter with a node ID; see forward.Store.
+	Local interface {
+		Call(ctx context.Context, id string, call []byte) ([]byte, error)
+	}
+	// Remote calls a server of o.Datacenter; see remote.Router.
+	Remote interface {
+		Call(ctx context.Context, o mvcc.ReadOptions, m method.Method, server string, body []byte) ([]byte, error)
+	}
+	// ACLs checks the token of a keyring request from another datacenter; see store.Store.
+	ACLs interface {
+		AuthorizeRemote(ctx context.Context, token string, resource acl.Resource, name string, want acl.Access) error
+	}
 }
 
 var _ apitype.Federation = (*Federation)(nil)
@@ -41,7 +48,7 @@ func (f *Federation) Coordinates(ctx context.Context) ([]apitype.DatacenterCoord
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, directoryTimeout)
-		body, err := f.CallLocal(attempt, m.ID, method.Coordinates.Request())
+		body, err := f.Local.Call(attempt, m.ID, method.Coordinates.Request())
 		cancel()
 		if err == nil {
 			var out []apitype.DatacenterCoordinates

@@ -101,7 +101,7 @@ func (f *Federation) changeIn(ctx context.Context, dc, token string, r keyReques
 	}
 	ctx, cancel := context.WithTimeout(ctx, keyringTimeout)
 	defer cancel()
-	response, err := f.CallRemote(ctx, mvcc.ReadOptions{Datacenter: dc, Token: token}, method.Keyring, "", request)
+	response, err := f.Remote.Call(ctx, mvcc.ReadOptions{Datacenter: dc, Token: token}, method.Keyring, "", request)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func (f *Federation) ServeKeyring(ctx context.Context, call *rpc.QueryRequest, b
 		if r.Change == gossip.KeysStay {
 			want = acl.Read
 		}
-		if err := f.AuthorizeKeyring(ctx, call.Token, want); err != nil {
+		if err := f.ACLs.AuthorizeRemote(ctx, call.Token, acl.Keyring, "", want); err != nil {
 			return err
 		}
 		response, err := seal(key, f.changeLocal(ctx, r))

@@ -49,6 +49,8 @@ func openLAN(t *testing.T, c *config.Config, cluster string) *gossip.Pool {
 	lan, err := gossip.Open(gossip.Config{
 		Self: gossip.Member{Name: c.NodeName, ID: c.NodeID, Tags: tags}, Bind: netip.AddrPortFrom(loopback, 0),
 		Datacenter: c.Datacenter, Key: c.Encrypt, VerifyIncoming: true, VerifyOutgoing: true,
+		Logger: slog.New(slog.DiscardHandler),
+		Event:  func(byte, uint64, []byte) {},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -336,12 +338,7 @@ func TestPortInUse(t *testing.T) {
 func TestKeyringCallNeedsKeyAndToken(t *testing.T) {
 	t.Parallel()
 	s := start(t, configure(t, "a.dc1"), "01")
-	f := &Federation{Pool: s.Pool, AuthorizeKeyring: func(_ context.Context, token string, want acl.Access) error {
-		if token != "writer" && want == acl.Write {
-			return errors.New("denied")
-		}
-		return nil
-	}}
+	f := &Federation{Pool: s.Pool, ACLs: oneWriter{}}
 	other := []byte("fedcba9876543210")
 	install := func(key []byte, token string) error {
 		request, err := seal(key, keyRequest{Change: gossip.InstallKey, Key: other})
@@ -377,4 +374,14 @@ func TestRetryJoinResumesAfterFailure(t *testing.T) {
 	await(t, one.list, "a.dc1:01:alive a.dc2:02:failed")
 	start(t, after, "02")
 	await(t, one.list, "a.dc1:01:alive a.dc2:02:failed b.dc2:02:alive")
+}
+
+// oneWriter lets all tokens read, and only the token "writer" write.
+type oneWriter struct{}
+
+func (oneWriter) AuthorizeRemote(_ context.Context, token string, _ acl.Resource, _ string, want acl.Access) error {
+	if token != "writer" && want == acl.Write {
+		return errors.New("denied")
+	}
+	return nil
 }

@@ -128,3 +128,13 @@ func (p *Pool) medianRTT(servers []Server) time.Duration {
 	slices.Sort(measured)
 	return measured[len(measured)/2]
 }
+
+// RemoteServers lists the servers of the other datacenters.
+func (p *Pool) RemoteServers() (servers []gossip.Member) {
+	for _, s := range p.Members() {
+		if s.Datacenter != p.config.Datacenter {
+			servers = append(servers, s.Member)
+		}
+	}
+	return servers
+}

@@ -147,6 +147,19 @@ func (s *Store) Discovery() forward.Reader { return s.discovery }
 // ACLs are disabled.
 func (s *Store) Access() *access.Access { return s.access }
 
+// AuthorizeRemote checks the ACL token of a request from another datacenter. It is for requests
+// that bypass the store's reads and writes, which would otherwise check the token.
+func (s *Store) AuthorizeRemote(ctx context.Context, token string, resource acl.Resource, name string, want acl.Access) error {
+	if s.access == nil {
+		return nil
+	}
+	caller, err := s.access.Authorizer(ctx, token)
+	if err != nil {
+		return err
+	}
+	return caller.Check(resource, name, want)
+}
+
 // rejectRecovery returns a denial if token is the agent's recovery token. That token is valid only
 // for local endpoints, and must never be sent to other agents.
 func (s *Store) rejectRecovery(token string) error {

@@ -49,6 +49,7 @@ func gossiper(t *testing.T, i int, role string, filter gossip.Filter) *gossip.Po
 		Self: gossip.Member{Name: "m" + strconv.Itoa(i), ID: id, Tags: map[string]string{"role": role, "dc": "dc1", "id": id, "segment": ""}},
 		Bind: netip.MustParseAddrPort("127.0.0.1:0"), Datacenter: "dc1", Filter: filter,
 		Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError})),
+		Event:  func(byte, uint64, []byte) {},
 	})
 	if err != nil {
 		t.Fatal(err)
