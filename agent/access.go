@@ -16,7 +16,6 @@ import (
 	"github.com/muster-sd/muster/agent/process/datadir"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/routing/store"
-	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -67,7 +66,7 @@ func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, e
 }
 
 // guard adds ACL enforcement to the configuration c of a server's store, and returns the result. It
-// returns c unchanged if ACLs are disabled. If a test has already set c.Rights, guard keeps that
+// returns c unchanged if ACLs are disabled. If a test has already set c.Enforcer, guard keeps that
 // value.
 func (a *accessControl) guard(c replica.Config) replica.Config {
 	if a.rights == nil {
@@ -76,12 +75,7 @@ func (a *accessControl) guard(c replica.Config) replica.Config {
 	if c.Enforcer == nil {
 		c.Enforcer = a.rights
 	}
-	c.Accessor = func(v *state.View, token string) string {
-		if caller, err := a.rights.Authorizer(v, token); err == nil {
-			return caller.Accessor
-		}
-		return ""
-	}
+	c.Tokens = a.rights
 	if a.dataDir != "" {
 		c.Reset = access.ResetFile{Path: filepath.Join(a.dataDir, access.ResetFileName), Logger: a.logger}
 	}
@@ -111,37 +105,21 @@ func (a *accessControl) forLocal() local.Tokens {
 	return a.tokens
 }
 
-// agentToken returns the token for the agent's own requests, or "" if ACLs are disabled.
-func (a *accessControl) agentToken() string {
-	if a.tokens == nil {
-		return ""
-	}
-	return a.tokens.Agent()
-}
-
-// forDNS returns the catalog lookup of the DNS server, which reads with the agent's DNS token.
-func (a *accessControl) forDNS(s *store.Store) dnsLookup {
-	if a.tokens == nil {
-		return dnsLookup{s, func() string { return "" }}
-	}
-	return dnsLookup{s, a.tokens.DNS}
-}
-
 // dnsLookup is the DNS server's access to the catalog. It serves reads from the agent's memory
-// where possible. It calls token for every read, so a changed DNS token takes effect at once.
+// where possible. It gets the token for every read, so a changed DNS token takes effect at once.
 type dnsLookup struct {
-	store *store.Store
-	token func() string
+	store  *store.Store
+	tokens *tokens.Tokens
 }
 
 // Read evaluates q with the agent's DNS token.
 func (l dnsLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	o.Token = l.token()
+	o.Token = l.tokens.DNS()
 	return l.store.Cached().Read(ctx, o, q)
 }
 
 // TryRead evaluates q if that requires no wait. See [store.Store.TryRead].
 func (l dnsLookup) TryRead(o mvcc.ReadOptions, q any) (any, mvcc.Meta, bool) {
-	o.Token = l.token()
+	o.Token = l.tokens.DNS()
 	return l.store.TryRead(o, q)
 }

@@ -22,7 +22,7 @@ func (p *process) openAudit(s *store.Store) error {
 	}
 	config := audit.Config{File: file, Agent: c.NodeName, ReadPrefixes: c.AuditReadPrefixes, ExcludeRoutine: c.AuditExcludeRoutine, Logger: p.componentLogger("audit")}
 	if s.Access() != nil {
-		config.Accessor = s.Access().Accessor
+		config.Tokens = s.Access()
 	}
 	p.audit = audit.New(config)
 	p.cleanups.push("audit log", func() error {

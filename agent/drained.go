@@ -18,7 +18,7 @@ func (a *Agent) logDrain(ctx context.Context) error {
 		if (!a.config.Server && len(a.forward.Servers.List()) == 0) || (a.config.Server && a.replica.Ready() != nil) {
 			continue
 		}
-		drains, _, err := apitype.Read[[]health.DrainStatus](ctx, a.store, mvcc.ReadOptions{Token: a.access.agentToken(), Mode: mvcc.Stale}, &health.Drains{})
+		drains, _, err := apitype.Read[[]health.DrainStatus](ctx, a.store, mvcc.ReadOptions{Token: a.access.tokens.Agent(), Mode: mvcc.Stale}, &health.Drains{})
 		for _, s := range drains {
 			if d := s.Drain; d.Target.ServiceID == "" && catalog.SameName(d.Target.Node, a.config.NodeName) {
 				a.logger.Info("this node is drained; its instances get no traffic until muster undrain ends the drain",

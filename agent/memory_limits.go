@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"net/netip"
-
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/internal/limit/cache"
@@ -14,29 +12,9 @@ import (
 func (p *process) openBudget() {
 	p.memory = &memory.Detector{Configured: p.config.MemoryBytes}
 	p.budget = memory.NewAgentBudget(p.memory.Limit)
-	live := p.network.LiveHeap
-	if live == nil {
-		live = memory.Live
-	}
 	p.caches = cache.NewPool(
 		func() int64 { return p.memory.Limit().Caches(p.config.Server) / int64(p.network.shrink()) },
-		func() bool { return live() > p.memory.Limit().Crowded() })
-}
-
-// countConnection charges a client's connection to the agent's memory limit until done is called.
-// It returns an error if no memory is left for the connection.
-//
-// Connections from loopback addresses have their own share. Otherwise remote clients could lock out
-// the local clients that report the health of this node's instances.
-func (p *process) countConnection(protocol string, client netip.Addr) (done func(), err error) {
-	quota, group := p.budget.Clients(), memory.Group{Kind: protocol + " connections"}
-	if client.IsLoopback() {
-		group.Kind = "local " + group.Kind
-	}
-	if err := quota.Take(group, memory.ConnectionBytes); err != nil {
-		return nil, err
-	}
-	return func() { quota.Return(group, memory.ConnectionBytes) }, nil
+		func() bool { return p.network.liveHeap() > p.memory.Limit().Crowded() })
 }
 
 // addMemoryGauges adds gauges for the memory limit and the memory in use to the map to. local is

@@ -29,7 +29,7 @@ func TestOneAddressCannotFillAPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	port := &clientPort{
-		name: "etcd", maxConns: func() int { return 4096 }, count: p.countConnection, files: listen.NewFileBudget(0),
+		name: "etcd", maxConns: func() int { return 4096 }, memory: p.budget.Clients(), files: listen.NewFileBudget(0),
 		telemetry: metrics, logger: slog.New(slog.DiscardHandler),
 	}
 	for host, want := range []int{1024, fewConnections, fewConnections} {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/consensus/consensustest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
@@ -21,7 +22,7 @@ func TestLastKnownLeaderIgnoresNewEntries(t *testing.T) {
 		var want time.Time
 		for range 2 {
 			machine := state.NewMachine()
-			node, err := consensus.Open(consensus.Config{ID: "a", Dir: dir, FSM: machine, Stream: memnet.New(1, 0).Peer("a")})
+			node, err := consensustest.Open(consensus.Config{ID: "a", Dir: dir, FSM: machine, Stream: memnet.New(1, 0).Peer("a")})
 			if err != nil {
 				t.Fatal(err)
 			}

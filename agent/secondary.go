@@ -20,10 +20,10 @@ func connectToPrimary(p *process, access *accessControl, router *remote.Router, 
 		return
 	}
 	cfg := &secondary.Config{
-		Scope: rights.Scope, Primary: c.PrimaryDatacenter, Token: access.tokens.Replication,
+		Scope: rights.Scope, Primary: c.PrimaryDatacenter, Tokens: access.tokens,
 		ReplicateTokens: c.ACL.ReplicateTokens, DownPolicy: c.ACL.DownPolicy, TokenTTL: c.ACL.TokenTTL,
-		Remote: router, Local: local, Enforcer: rights, View: local.Machine.View, Propose: l.deps.Apply,
-		Caches: p.caches, Now: p.network.now, Logger: p.componentLogger("acl.replication"),
+		Remote: router, Local: local, Enforcer: rights, Machine: local.Machine, Leader: &l.deps,
+		Caches: p.caches, Logger: p.componentLogger("acl.replication"),
 	}
 	replicator, resolver := secondary.NewReplicator(cfg), secondary.NewResolver(p.cleanups.context("ACL resolver"), cfg)
 	rights.Primary = resolver

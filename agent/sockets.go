@@ -2,7 +2,6 @@ package agent
 
 import (
 	"net"
-	"net/netip"
 	"strconv"
 
 	"github.com/muster-sd/muster/agent/certs"
@@ -22,7 +21,7 @@ func openSockets(p *process, own *certs.Store, inherited *listen.Inherited, sock
 	p.httpConns = httpconns.New(httpconns.Config{
 		FileLimit: config.FileLimit(),
 		Files:     p.files,
-		Charge:    func(client netip.Addr) (func(), error) { return p.countConnection("HTTP", client) },
+		Memory:    p.budget.Clients(),
 	})
 	wanted := listen.Config{
 		HTTP: c.HTTPAddrs, HTTPS: c.HTTPSAddrs, HTTPConnsPerClient: c.HTTPMaxConnsPerClient, DNS: c.DNSAddrs, Logger: p.logger,

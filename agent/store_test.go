@@ -12,7 +12,13 @@ import (
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/consensus/consensustest"
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/replica/replicatest"
+	"github.com/muster-sd/muster/agent/routing/forward"
+	"github.com/muster-sd/muster/agent/routing/forward/forwardtest"
+	"github.com/muster-sd/muster/agent/routing/remote"
 	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
@@ -98,7 +104,7 @@ func newLeader(t *testing.T) *Agent {
 		identity: &identity{id: "a"}, gossipLayer: &gossipLayer{machine: state.NewMachine()}, raftLayer: new(raftLayer),
 	}
 	var err error
-	if a.node, err = consensus.Open(consensus.Config{ID: a.id, FSM: a.machine, Stream: &nowhere{closed: make(chan struct{})}, Multiplier: 1}); err != nil {
+	if a.node, err = consensustest.Open(consensus.Config{ID: a.id, FSM: a.machine, Stream: &nowhere{closed: make(chan struct{})}, Multiplier: 1}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -106,8 +112,9 @@ func newLeader(t *testing.T) *Agent {
 			t.Error(err)
 		}
 	})
-	a.replica = replica.New(replica.Config{ID: a.id, Datacenter: "dc1", Machine: a.machine, Node: a.node, Hold: time.Second, Now: time.Now})
-	a.store = store.New(t.Context(), store.Config{Node: "n1", Replica: a.replica, Took: func(string, time.Time) {}})
+	a.replica = replicatest.New(replica.Config{ID: a.id, Datacenter: "dc1", Machine: a.machine, Node: a.node, Hold: time.Second, Now: time.Now})
+	servers := forwardtest.New(forward.Config{ID: a.id, Datacenter: "dc1", Pool: noOthers{}, Hold: time.Second, Now: time.Now})
+	a.store = store.New(t.Context(), store.Config{Node: "n1", Replica: a.replica, Forward: servers, Remote: remote.Through(servers), Metrics: a.replica.Metrics})
 	if _, err := a.node.Bootstrap(); err != nil {
 		t.Fatal(err)
 	}
@@ -116,3 +123,12 @@ func newLeader(t *testing.T) *Agent {
 	}
 	return a
 }
+
+// noOthers is a gossip pool without other servers.
+type noOthers struct{}
+
+func (noOthers) Servers() []gossip.Member         { return nil }
+func (noOthers) RTT(string) (time.Duration, bool) { return 0, false }
+func (noOthers) Leaving() bool                    { return false }
+func (noOthers) Expects(string) bool              { return false }
+func (noOthers) FollowsRecovery() bool            { return false }

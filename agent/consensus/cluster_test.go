@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
+	"net/netip"
 	"sync"
 	"testing"
 	"time"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/agent/transport/rpc/rpctest"
 	"github.com/muster-sd/muster/internal/testenv"
 )
 
@@ -58,6 +61,10 @@ func (h *highest) ApplyBatch(logs []*raft.Log) []any {
 	}
 	return results
 }
+
+func (*highest) CheckEntry([]byte) error { return nil }
+func (*highest) Expect(uint64)           {}
+func (*highest) Halted() bool            { return false }
 
 func (h *highest) Snapshot() (raft.FSMSnapshot, error) {
 	number, _ := h.get()
@@ -110,7 +117,12 @@ type cluster struct {
 	servers   []*server
 }
 
-func (c *cluster) resolve(id string) (string, error) {
+func (*cluster) HasPredecessor() bool        { return false }
+func (*cluster) Size() int                   { return 0 }
+func (*cluster) HasServerAt(netip.Addr) bool { return false }
+func (*cluster) Security() rpc.Security      { return rpc.Security{} }
+
+func (c *cluster) Resolve(id string) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if address, ok := c.addresses[id]; ok {
@@ -128,14 +140,17 @@ func (c *cluster) start(id string) *server {
 	c.mu.Lock()
 	c.addresses[id] = listener.Addr().String()
 	c.mu.Unlock()
-	belongs := func() [16]byte { return c.id }
-	s := &server{id: id, machine: newHighest(), mux: rpc.NewMux(rpc.MuxConfig{Listener: listener, ID: id, Cluster: belongs})}
+	dialer := rpctest.Dialer(id, "", nil)
+	dialer.Cluster, dialer.Servers = rpc.FixedCluster(c.id), c
+	s := &server{id: id, machine: newHighest(), mux: rpc.NewMux(rpc.MuxConfig{
+		Listener: listener, ID: id, Cluster: dialer.Cluster, State: c, Members: c, Settings: c, Logger: slog.New(slog.DiscardHandler),
+	})}
 	ended := make(chan error, 1)
 	go func() { ended <- s.mux.Run(context.Background()) }()
-	s.node, err = consensus.Open(consensus.Config{
+	s.node, err = consensus.Open(consensus.Complete(consensus.Config{
 		ID: id, Dir: c.dir + "/" + id, FSM: s.machine, Multiplier: 1, TrailingLogs: 10,
-		Stream: stream{s.mux.Raft(), rpc.Dialer{ID: id, Cluster: belongs, Resolve: c.resolve}},
-	})
+		Stream: stream{s.mux.Raft(), dialer},
+	}))
 	if err != nil {
 		c.t.Fatal(err)
 	}

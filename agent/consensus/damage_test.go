@@ -246,7 +246,7 @@ func TestForeignSnapshotFolder(t *testing.T) {
 // first log entry.
 func TestHalfBootstrap(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "raft")
-	s, err := openStores(Config{Dir: dir}, newLogger(slog.New(slog.DiscardHandler)))
+	s, err := openStores(alone(dir, new(counter)), newLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -340,7 +340,7 @@ func TestOpenRefusesCommandsOfALaterProgram(t *testing.T) {
 
 	cfg := alone(dir, new(counter))
 	seen := 0
-	cfg.CheckEntry = func([]byte) error {
+	cfg.FSM.(*counter).check = func() error {
 		if seen++; seen == 2 {
 			return errors.New("kind 99 needs a newer Muster")
 		}

@@ -12,8 +12,8 @@ import (
 )
 
 func newLogger(out *slog.Logger) hclog.Logger {
-	names := map[string]string{"id-2": "two"}
-	return Config{ID: "id-1", Name: "one", NameOf: func(id string) string { return names[id] }, Logger: out}.raftConfig().Logger
+	names := serverNames{"id-2": "two"}
+	return Config{ID: "id-1", Name: "one", Members: names, Logger: out}.raftConfig().Logger
 }
 
 func TestLogger(t *testing.T) {

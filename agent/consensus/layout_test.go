@@ -31,7 +31,9 @@ const mebi = 1 << 20
 // openStorage opens the storage of a stopped server.
 func openStorage(t testing.TB, dir string) *storage.Store {
 	t.Helper()
-	s, err := storage.Open(storage.Options{Dir: dir, Logger: hclog.NewNullLogger()})
+	s, err := storage.Open(storage.Options{
+		Dir: dir, Logger: hclog.NewNullLogger(), Machine: new(counter), DataDir: bystanders{}, Initialize: func() error { return nil }, DiskSpace: storage.DiskSpace,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

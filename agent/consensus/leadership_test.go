@@ -3,7 +3,6 @@ package consensus
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 )
@@ -40,14 +39,13 @@ func reelect(t *testing.T, n *Node) {
 func TestHaltedServerDoesNotLead(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var halted atomic.Bool
-		cfg := alone("", new(counter))
-		cfg.Halted = halted.Load
+		machine := new(counter)
+		cfg := alone("", machine)
 		n := open(t, cfg)
 		defer stop(t, n)
 		bootstrap(t, n)
 		applied := n.applied.index.Load()
-		halted.Store(true)
+		machine.halted.Store(true)
 		if _, err := n.Apply(t.Context(), number(1), ApplyOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -69,12 +67,12 @@ func TestLeaderAwaitsServing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		allowed := make(chan struct{})
 		cfg := alone("", new(counter))
-		cfg.AwaitServing = func(ctx context.Context) {
+		cfg.Gate = awaiting(func(ctx context.Context) {
 			select {
 			case <-allowed:
 			case <-ctx.Done():
 			}
-		}
+		})
 		n := open(t, cfg)
 		defer stop(t, n)
 		if _, err := n.Bootstrap(); err != nil {

@@ -81,7 +81,7 @@ func TestLogOfAnOlderVersionMoves(t *testing.T) {
 		return nil
 	}
 	outdates := 0
-	cfg.Outdate = func() error { outdates++; return nil }
+	cfg.DataDir = outdating(func() error { outdates++; return nil })
 	s, err := openStores(cfg, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
@@ -134,7 +134,7 @@ func TestLogStaysForOlderVersions(t *testing.T) {
 	current, _ := stored(t)
 	dir := outdated(t, current)
 	cfg := alone(dir, new(counter))
-	cfg.Outdate = func() error { return errDisk }
+	cfg.DataDir = outdating(func() error { return errDisk })
 	if _, err := Open(cfg); !errors.Is(err, errDisk) {
 		t.Errorf("Open: %v", err)
 	}

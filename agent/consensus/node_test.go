@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,6 +30,19 @@ type counter struct {
 	restored   uint64        // the count in the snapshot that was restored
 	failing    error         // the error that Restore returns
 	hold       chan struct{} // if set, ApplyBatch waits for it to close
+	check      func() error  // if set, CheckEntry returns its result
+	expected   uint64        // the argument of Expect
+	halted     atomic.Bool
+}
+
+func (c *counter) Expect(last uint64) { c.expected = last }
+func (c *counter) Halted() bool       { return c.halted.Load() }
+
+func (c *counter) CheckEntry([]byte) error {
+	if c.check == nil {
+		return nil
+	}
+	return c.check()
 }
 
 func number(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
@@ -93,7 +107,7 @@ func (c counted) Release() {}
 
 // alone returns the configuration of a single node.
 func alone(dir string, machine *counter) Config {
-	return Config{ID: "a", Dir: dir, FSM: machine, Stream: memnet.New(1, 0).Peer("a")}
+	return Complete(Config{ID: "a", Dir: dir, FSM: machine, Stream: memnet.New(1, 0).Peer("a")})
 }
 
 // open opens a node, and stops it with the test.

@@ -105,7 +105,7 @@ func (s *stores) recover(cfg Config, config *raft.Config, peers []Peer) (err err
 	// in-memory transport is enough.
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(cfg.ID))
 	defer transport.Close()
-	machine := cfg.FSM
+	var machine raft.BatchingFSM = cfg.FSM
 	if r, ok := machine.(Recoverable); ok {
 		machine = recovering{r, slices.MaxFunc([]time.Time{cfg.Now(), cfg.LastLeader}, time.Time.Compare)}
 	}

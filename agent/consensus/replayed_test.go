@@ -21,13 +21,11 @@ func TestReplayedIsTold(t *testing.T) {
 			stop(t, n)
 			fillLog(t, dir, entries)
 			var told atomic.Int32
-			var stored uint64
 			machine := &counter{hold: make(chan struct{})}
 			cfg := alone(dir, machine)
 			cfg.Replayed = func() { told.Add(1) }
-			cfg.Stored = func(last uint64) { stored = last }
 			n = open(t, cfg)
-			if stored < max(entries, 1) {
+			if stored := machine.expected; stored < max(entries, 1) {
 				t.Errorf("of %d entries or more, the last that is stored is said to be %d", entries, stored)
 			}
 			time.Sleep(5 * replayPollInterval)

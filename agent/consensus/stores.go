@@ -28,7 +28,7 @@ func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
 	fs := vfs.OrOS(cfg.Faults.Disk)
 	disk, err := storage.Open(storage.Options{
 		Dir: cfg.Dir, Server: cfg.Name, Reserve: cfg.Reserve, Logger: logger, FS: fs,
-		CheckEntry: cfg.CheckEntry, Outdate: cfg.Outdate,
+		Machine: cfg.FSM, DataDir: cfg.DataDir,
 		// Write the marker file, which keeps a new server from voting, before raft.db is created.
 		// Otherwise a crash in between could leave a server that has no Raft state but may vote.
 		Initialize:   func() error { return markFresh(fs, cfg.Dir) },

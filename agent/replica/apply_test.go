@@ -20,6 +20,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/session"
@@ -31,7 +32,7 @@ const someID = "11111111-2222-4333-8444-555555555555"
 // token "root".
 func newSecuredLeader(t *testing.T) *Store {
 	s := newLeader(t)
-	s.Enforcer = enforce.New(enforce.Config{Now: time.Now})
+	s.Enforcer = enforce.New(enforce.Config{Now: time.Now, Caches: cachetest.Pool()})
 	for _, cmd := range []any{
 		acl.NewInstall(0, nil),
 		&acl.Bootstrap{Token: acl.ManagementToken(someID, "root", "", 0)},

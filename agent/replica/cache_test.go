@@ -22,7 +22,7 @@ import (
 func TestCachedAnswersAreNeverStale(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	m := state.NewMachine()
-	keep := New(Config{})
+	keep := newAlone(Config{})
 	var queries []any
 	for _, name := range []string{"web0", "web1", "WEB1", "none"} {
 		for _, tags := range [][]string{nil, {"a"}, {"a", "b"}} {
@@ -103,7 +103,7 @@ func restore(t *testing.T, m *state.Machine) {
 }
 
 func TestCachedAnswersAreBounded(t *testing.T) {
-	keep := New(Config{})
+	keep := newAlone(Config{})
 	v := state.NewMachine().View()
 	for i := range maxAnswers + 100 {
 		if _, err := keep.Answer(v, &health.ServiceQuery{Service: fmt.Sprint(i)}, nil); err != nil {
@@ -117,7 +117,7 @@ func TestCachedAnswersAreBounded(t *testing.T) {
 
 func TestCachedAnswersAreBoundedInBytes(t *testing.T) {
 	const size = 256 << 10
-	s, m := New(Config{}), state.NewMachine()
+	s, m := newAlone(Config{}), state.NewMachine()
 	for i := range 2 * maxAnswerBytes / size {
 		name := fmt.Sprint(i)
 		entry, err := state.Encode(&health.Register{Registration: catalog.Registration{

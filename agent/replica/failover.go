@@ -15,7 +15,7 @@ func (s *Store) failOver(ctx context.Context, o mvcc.ReadOptions, q, value any, 
 	if query == nil {
 		return value, meta, nil
 	}
-	found, filtered := s.Failover(ctx, o, query)
+	found, filtered := s.Datacenters.Failover(ctx, o, query)
 	found.Volatile, meta.Filtered = true, meta.Filtered || filtered
 	// The result comes from another datacenter, so this datacenter's index does not show when it
 	// changes. Caches reuse a result only if its epoch matches, so a random epoch keeps them
@@ -28,7 +28,7 @@ func (s *Store) failOver(ctx context.Context, o mvcc.ReadOptions, q, value any, 
 // query with failover, and its local result, value, is empty. Otherwise it returns nil.
 func (s *Store) failoverQuery(q, value any) *prepared.Query {
 	e, ok := q.(*prepared.Execute)
-	if !ok || !e.Failover || e.Connect || s.Failover == nil {
+	if !ok || !e.Failover || e.Connect {
 		return nil
 	}
 	if local := value.(*prepared.Found); local == nil || len(local.Entries) > 0 {

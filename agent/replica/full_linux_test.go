@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/consensus/consensustest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
@@ -35,7 +36,7 @@ func TestWritesOnFullDisk(t *testing.T) {
 	})
 	synctest.Test(t, func(t *testing.T) {
 		machine, dir := state.NewMachine(), filepath.Join(disk, "raft")
-		node, err := consensus.Open(consensus.Config{ID: "a", Dir: dir, FSM: machine, Stream: &nobody{closed: make(chan struct{})}, Multiplier: 1})
+		node, err := consensustest.Open(consensus.Config{ID: "a", Dir: dir, FSM: machine, Stream: &nobody{closed: make(chan struct{})}, Multiplier: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -47,7 +48,7 @@ func TestWritesOnFullDisk(t *testing.T) {
 		if _, err := node.Bootstrap(); err != nil {
 			t.Fatal(err)
 		}
-		b := New(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+		b := newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
 		set(t, b, "kept", "1")
 
 		filler, err := os.Create(filepath.Join(disk, "filler"))

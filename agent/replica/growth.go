@@ -89,7 +89,7 @@ func (s *Store) headroom(v *state.View) headroom {
 func (s *Store) measureMemory(v *state.View, first bool) {
 	g, previous := &s.growth, s.growth.lowest
 	g.checked, g.epoch = time.Now(), v.Epoch()
-	g.own, g.lowest = s.Memory()
+	g.own, g.lowest = s.Memory.MemoryLimits()
 	if first || g.lowest.Bytes < previous.Bytes {
 		// The data can be well above its size limit only if it was written by a release without
 		// such limits, or if the servers were given less memory since.
@@ -121,7 +121,7 @@ func (s *Store) measureMemory(v *state.View, first bool) {
 // leader refuses writes that add KV, etcd or ZooKeeper data.
 func (s *Store) Ceiling() int64 {
 	if s.Ready() != nil { // the size of the data is not known yet
-		_, lowest := s.Memory()
+		_, lowest := s.Memory.MemoryLimits()
 		return lowest.Data()
 	}
 	v := s.Machine.View()
@@ -241,7 +241,7 @@ func (s *Store) checkBatch(batch *health.Transaction, bytes int) error {
 	if need <= smallBatch {
 		return nil
 	}
-	_, limit := s.Memory()
+	_, limit := s.Memory.MemoryLimits()
 	if left := limit.Runtime() - s.Machine.View().Bytes(); need > left && !strings.HasPrefix(limit.Source, memory.Configured) {
 		return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf(
 			"not enough memory for a batch of %d values and %d bytes: it needs about %d bytes, and a memory limit of %d bytes (%s) leaves %d; split the batch, or give the servers more memory",
@@ -263,7 +263,7 @@ func (s *Store) reapAll(ctx context.Context) (struct{}, error) {
 // CheckRestore returns an error if some server lacks the memory to restore a snapshot. During the
 // restore, a server must hold both the current state and the restored state.
 func (s *Store) CheckRestore(restored *state.View) error {
-	own, lowest := s.Memory()
+	own, lowest := s.Memory.MemoryLimits()
 	if own.Bytes == lowest.Bytes && own.Source != memory.Configured {
 		// This server has the lowest memory limit of all servers, and has just loaded the snapshot
 		// within that limit. That proves that the snapshot fits, so the estimate below is not

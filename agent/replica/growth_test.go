@@ -34,7 +34,7 @@ func TestSmallestServerLimitsGrowth(t *testing.T) {
 					t.Fatal(err)
 				}
 				s = New(s.Config)
-				s.Memory = func() (own, lowest memory.Limit) { return memory.None, c.lowest }
+				s.Memory = memoryLimits{memory.None, c.lowest}
 				_, err := apply(t.Context(), s, &kv.Set{Key: "new"})
 				if full := mvcc.CodeOf(err) == mvcc.DiskFull && strings.Contains(err.Error(), c.lowest.Source); full != c.full || !full && err != nil {
 					t.Errorf("a new key: got %v", err)
@@ -49,7 +49,7 @@ func TestSmallestServerLimitsGrowth(t *testing.T) {
 
 func newLimitedLeader(t *testing.T, limit memory.Limit) *Store {
 	s := newLeader(t)
-	s.Memory, s.LiveHeap = func() (own, lowest memory.Limit) { return limit, limit }, func() int64 { return 0 }
+	s.Memory, s.LiveHeap = memoryLimits{limit, limit}, func() int64 { return 0 }
 	return New(s.Config)
 }
 
@@ -102,7 +102,7 @@ func TestLessDataCausesNoRefusal(t *testing.T) {
 			}
 		}
 		limit := memory.Limit{Bytes: 2e6, Source: "the cgroup"}
-		s.Memory, s.LiveHeap = func() (own, lowest memory.Limit) { return limit, limit }, func() int64 { return 0 }
+		s.Memory, s.LiveHeap = memoryLimits{limit, limit}, func() int64 { return 0 }
 		s = New(s.Config)
 		for i := range 130 {
 			_, err := apply(t.Context(), s, newKey(i+1000))

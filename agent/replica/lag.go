@@ -95,7 +95,7 @@ func (s *Store) watchDetached(ctx context.Context, limit func() time.Duration) {
 		case leaderElsewhere:
 			s.lagging.detached.Store(true)
 		default:
-			leaderElsewhere = s.LeaderElsewhere(ctx)
+			leaderElsewhere = s.Peers.FindsLeader(ctx)
 		}
 	}
 }
@@ -108,9 +108,7 @@ func (s *Store) WatchLag(ctx context.Context, factor func() int) error {
 	defer measuring.Wait()
 	limit := func() time.Duration { return rpc.MaxLag * time.Duration(factor()) }
 	measuring.Go(func() { s.measureLag(ctx, limit) })
-	if s.LeaderElsewhere != nil {
-		measuring.Go(func() { s.watchDetached(ctx, limit) })
-	}
+	measuring.Go(func() { s.watchDetached(ctx, limit) })
 	tick := time.NewTicker(lagInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/consensus/consensustest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
@@ -36,21 +37,21 @@ func withLagPair(t *testing.T, test func(*testing.T, *lagPair)) {
 		t.Cleanup(func() { time.Sleep(time.Hour) }) // let pending dials and requests end
 		open := func(id string, delay *atomic.Int64) *Store {
 			machine := state.NewMachine()
-			node, err := consensus.Open(consensus.Config{ID: id, FSM: machine, Stream: p.net.Peer(id), Multiplier: 1, Faults: consensus.Faults{
+			node, err := consensustest.Open(consensus.Config{ID: id, FSM: machine, Stream: p.net.Peer(id), Multiplier: 1, Faults: consensus.Faults{
 				Apply: func(entries []*raft.Log) { time.Sleep(time.Duration(delay.Load()) - time.Since(entries[0].AppendedAt)) },
 			}})
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = node.Stop() })
-			s := New(Config{ID: id, Machine: machine, Node: node, Hold: testHold, Now: time.Now,
-				LeaderElsewhere: func(context.Context) bool { return p.leaderElsewhere.Load() },
+			s := newAlone(Config{ID: id, Machine: machine, Node: node, Hold: testHold, Now: time.Now,
 				Leader: answering(func(ctx context.Context) (uint64, error) {
 					if p.callsFail.Load() {
 						return 0, errors.New("no connection")
 					}
 					return p.leader.Node.ReadIndex(ctx, false)
 				})})
+			s.Peers = probed{leader: &p.leaderElsewhere}
 			s.CaughtUp()
 			go func() { _ = s.WatchLag(t.Context(), func() int { return 1 }) }()
 			return s

@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/consensus/consensustest"
 	"github.com/muster-sd/muster/agent/state"
 )
 
@@ -26,11 +27,11 @@ func newPair(t *testing.T, leader Leader, multiplier int) (first, follower *Stor
 	var both []*Store
 	for _, id := range []string{"a", "b"} {
 		machine := state.NewMachine()
-		node, err := consensus.Open(consensus.Config{ID: id, FSM: machine, Stream: net.Peer(id), Multiplier: multiplier})
+		node, err := consensustest.Open(consensus.Config{ID: id, FSM: machine, Stream: net.Peer(id), Multiplier: multiplier})
 		if err != nil {
 			t.Fatal(err)
 		}
-		both = append(both, New(Config{ID: id, Machine: machine, Node: node, Leader: leader, Hold: testHold, Now: time.Now}))
+		both = append(both, newAlone(Config{ID: id, Machine: machine, Node: node, Leader: leader, Hold: testHold, Now: time.Now}))
 	}
 	if _, err := both[0].Node.Bootstrap(); err != nil {
 		t.Fatal(err)

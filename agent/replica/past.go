@@ -14,8 +14,8 @@ func (s *Store) readPast(ctx context.Context, o mvcc.ReadOptions, q any) (any, m
 		return nil, meta, err
 	}
 	then, index, err := view.AsOf(o.AsOf, s.Now())
-	if mvcc.CodeOf(err) == mvcc.Compacted && !o.AsOf.Here && s.Elsewhere != nil {
-		if value, meta, failure := s.Elsewhere(ctx, o, q); failure == nil || mvcc.CodeOf(failure) == mvcc.Denied {
+	if mvcc.CodeOf(err) == mvcc.Compacted && !o.AsOf.Here {
+		if value, meta, failure := s.Peers.Elsewhere(ctx, o, q); failure == nil || mvcc.CodeOf(failure) == mvcc.Denied {
 			return value, meta, failure
 		}
 	}

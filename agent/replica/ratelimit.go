@@ -103,7 +103,7 @@ func (s *Store) admit(r callers.Request, write bool) error {
 	s.limits.mu.Lock()
 	mode := s.limits.mode
 	s.limits.mu.Unlock()
-	s.Exceeded(write, mode, s.warn(name, mode))
+	s.Metrics.Exceeded(write, mode, s.warn(name, mode))
 	switch {
 	case mode != Enforcing:
 		return nil

@@ -264,7 +264,7 @@ func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc
 	began := time.Now()
 	view, err := s.current(held, o.Mode == mvcc.Consistent)
 	if o.Mode == mvcc.Consistent {
-		s.Took("rpc.consistentRead", began)
+		s.Metrics.Took("rpc.consistentRead", began)
 	}
 	if err == nil {
 		err = s.Trusted() // the state may have been found to differ meanwhile

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/consensus/consensustest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
@@ -72,7 +73,7 @@ func TestLeaderReadWaitsForCommittedWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dropMetrics(t)
 		machine := state.NewMachine()
-		node, err := consensus.Open(consensus.Config{ID: "a", FSM: slowMachine{machine}, Stream: memnet.New(1, 0).Peer("a"), Multiplier: 1})
+		node, err := consensustest.Open(consensus.Config{ID: "a", FSM: slowMachine{machine}, Stream: memnet.New(1, 0).Peer("a"), Multiplier: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -81,7 +82,7 @@ func TestLeaderReadWaitsForCommittedWrites(t *testing.T) {
 		if err := errors.Join(err, node.WaitLeader(t.Context())); err != nil {
 			t.Fatal(err)
 		}
-		s := New(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+		s := newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
 		set(t, s, "a", "old")
 		go func() { _, _ = apply(t.Context(), s, &kv.Set{Key: "a", Value: []byte("new")}) }() // the read checks the result
 		time.Sleep(time.Second / 2)

@@ -62,10 +62,8 @@ func (s *Store) formerName(v *state.View, n *catalog.Node) string {
 		return old.Name
 	}
 	// An agent that stopped gracefully is no longer in the catalog, but gossip still knows it.
-	if s.FormerName != nil {
-		if former := s.FormerName(n.ID, n.Name); nodeNamed(v, former) == nil {
-			return former
-		}
+	if former := s.Members.FormerName(n.ID, n.Name); nodeNamed(v, former) == nil {
+		return former
 	}
 	return ""
 }

@@ -50,12 +50,12 @@ func TestDrainFollowsARenamedNode(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newLeader(t)
-			s.FormerName = func(asked, name string) string {
+			s.Members = renamed(func(asked, name string) string {
 				if asked == id && name == "new" {
 					return "old"
 				}
 				return ""
-			}
+			})
 			drain := &health.SetDrain{Target: health.DrainTarget{Node: "old"}, Reason: "disk"}
 			for _, cmd := range append([]any{register("old", id), drain}, c.commands...) {
 				_, _ = s.Apply(t.Context(), mvcc.WriteOptions{}, cmd) // some commands are meant to be refused

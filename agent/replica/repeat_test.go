@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/consensus/consensustest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -19,7 +20,7 @@ func newSlowLeader(t *testing.T) *Store {
 	dropMetrics(t)
 	var delay atomic.Int64
 	machine := state.NewMachine()
-	node, err := consensus.Open(consensus.Config{
+	node, err := consensustest.Open(consensus.Config{
 		ID: "a", FSM: machine, Stream: &nobody{closed: make(chan struct{})},
 		Faults: consensus.Faults{Log: func() error { time.Sleep(time.Duration(delay.Load())); return nil }},
 	})
@@ -27,7 +28,7 @@ func newSlowLeader(t *testing.T) *Store {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { node.Stop() })
-	s := New(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+	s := newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
 	if _, err := node.Bootstrap(); err != nil {
 		t.Fatal(err)
 	}

@@ -33,6 +33,26 @@ type Leader interface {
 	ApplyAt(ctx context.Context, leader string, o mvcc.WriteOptions, command []byte) (state.Result, error)
 }
 
+// Peers calls the other servers of this datacenter.
+type Peers interface {
+	// FindsLeader probes the other servers, and reports whether one of them has a leader.
+	FindsLeader(context.Context) bool
+	// Elsewhere sends them a point-in-time read for which the local history is too short.
+	Elsewhere(context.Context, mvcc.ReadOptions, any) (any, mvcc.Meta, error)
+}
+
+// Datacenters executes a prepared query in other datacenters.
+type Datacenters interface {
+	Failover(context.Context, mvcc.ReadOptions, *prepared.Query) (found *prepared.Found, filtered bool)
+}
+
+// Metrics records the store's metrics; see telemetry.Registry.
+type Metrics interface {
+	Command(cmd any, began time.Time)
+	Took(metric string, began time.Time)
+	Exceeded(write bool, mode string, told bool)
+}
+
 // Config configures a [Store].
 type Config struct {
 	// ID is this server's node ID, and Datacenter is the name of its datacenter.
@@ -40,30 +60,25 @@ type Config struct {
 	Machine        *state.Machine
 	Node           *consensus.Node
 	// Leader is the client for calls to the leader while this server is a follower.
-	Leader Leader
-	// LeaderElsewhere probes the other servers, and reports whether one of them has a leader. If it
-	// is nil, [Store.Detached] is always false.
-	LeaderElsewhere func(context.Context) bool
-	// Elsewhere sends a point-in-time read to the other servers if the local history is too short.
-	// It may be nil.
-	Elsewhere func(context.Context, mvcc.ReadOptions, any) (any, mvcc.Meta, error)
-	// Failover executes a prepared query in other datacenters. It may be nil.
-	Failover func(context.Context, mvcc.ReadOptions, *prepared.Query) (found *prepared.Found, filtered bool)
+	Leader      Leader
+	Peers       Peers
+	Datacenters Datacenters
 	// Enforcer enforces ACLs. Nil allows every request.
 	Enforcer Enforcer
 	// Secondary handles the ACL requests that belong to the primary datacenter. It is nil unless
 	// ACLs are enabled and this is a secondary datacenter.
 	Secondary Secondary
-	// Accessor returns the accessor ID of a token, or "". It is nil if ACLs are disabled.
-	Accessor func(v *state.View, token string) string
+	// Tokens finds the accessor ID of a token, or "". It is nil if ACLs are disabled.
+	Tokens interface {
+		Accessor(v *state.View, token string) string
+	}
 	// Reset lets an operator repeat the ACL bootstrap. If it is nil, the bootstrap cannot be
 	// repeated.
 	Reset Reset
-	// Admit rejects an encoded command that some server could not apply. It may be nil.
-	Admit func(command []byte) error
-	// FormerName returns the name under which gossip knew a node ID before the node took name, or
-	// "". It may be nil.
-	FormerName func(id, name string) string
+	// Versions rejects an encoded command that some server could not apply.
+	Versions interface{ Admit(command []byte) error }
+	// Members finds the name under which gossip knew a node ID before the node took name, or "".
+	Members interface{ FormerName(id, name string) string }
 	// Sessions tracks session TTLs while this server is the leader.
 	Sessions Sessions
 	// SharedTimers runs the timers of shared nodes while this server is the leader.
@@ -71,24 +86,19 @@ type Config struct {
 	// Quotas are the size limits of the etcd and ZooKeeper stores. They apply while this server is
 	// the leader.
 	Quotas state.Quotas
-	// Memory returns the memory limit of this server, and the lowest of all servers. Nil means no limit.
-	Memory func() (own, lowest memory.Limit)
-	// LiveHeap returns the size of the live heap in bytes. If it is nil, [memory.Live] is used.
+	// Memory reports the memory limit of this server, and the lowest of all servers. It may be set
+	// after [New], but must be set before the first request.
+	Memory interface {
+		MemoryLimits() (own, lowest memory.Limit)
+	}
+	// LiveHeap returns the size of the live heap in bytes.
 	LiveHeap func() int64
-	// Budget limits the memory for blocking queries, and for readers that keep old views alive. It
-	// may be nil.
+	// Budget limits the memory for blocking queries, and for readers that keep old views alive.
 	Budget *memory.Budget
-	// Caches is the memory that the agent's caches share. It may be nil.
-	Caches *cache.Pool
-	// Measure records the duration of a client's command. It may be nil.
-	Measure func(cmd any, began time.Time)
-	// Took records the duration of a step under a metric name. It may be nil.
-	Took func(metric string, began time.Time)
-	// Exceeded is called for each request over the rate limit. told reports whether a warning was
-	// logged for the request. It may be nil.
-	Exceeded func(write bool, mode string, told bool)
-	// Logger receives rate limit warnings. It may be nil.
-	Logger *slog.Logger
+	// Caches is the memory that the agent's caches share.
+	Caches  *cache.Pool
+	Metrics Metrics
+	Logger  *slog.Logger
 	// Hold is how long a request waits for a leader before it fails.
 	Hold time.Duration
 	// Now returns the wall-clock time.
@@ -147,24 +157,6 @@ func New(cfg Config) *Store {
 	if cfg.Enforcer == nil {
 		cfg.Enforcer = withoutACLs
 	}
-	if cfg.Measure == nil {
-		cfg.Measure = func(any, time.Time) {}
-	}
-	if cfg.Memory == nil {
-		cfg.Memory = func() (own, lowest memory.Limit) { return memory.None, memory.None }
-	}
-	if cfg.LiveHeap == nil {
-		cfg.LiveHeap = memory.Live
-	}
-	if cfg.Took == nil {
-		cfg.Took = func(string, time.Time) {}
-	}
-	if cfg.Exceeded == nil {
-		cfg.Exceeded = func(bool, string, bool) {}
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
 	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes).Join(cfg.Caches), epoch: rand.Uint64()}
 	s.subscriptions.init(cfg.Caches)
 	s.renumbering = make(chan struct{}, 1)
@@ -191,6 +183,12 @@ func (s *Store) Ready() error {
 		return nil
 	}
 	return notReady("this server has not caught up since it started")
+}
+
+// Serves reports whether this server has a leader and can serve reads.
+func (s *Store) Serves() bool {
+	_, known := s.Node.Leader()
+	return known && s.Trusted() == nil && s.Behind() == nil
 }
 
 // Trusted returns nil unless this server's state is known to differ from that of the other servers.

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/consensus/consensustest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
@@ -60,7 +61,7 @@ func newStore(t *testing.T) *Store {
 	t.Helper()
 	dropMetrics(t)
 	machine := state.NewMachine()
-	node, err := consensus.Open(consensus.Config{ID: "a", FSM: machine, Stream: &nobody{closed: make(chan struct{})}, Multiplier: 1})
+	node, err := consensustest.Open(consensus.Config{ID: "a", FSM: machine, Stream: &nobody{closed: make(chan struct{})}, Multiplier: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +70,7 @@ func newStore(t *testing.T) *Store {
 			t.Error(err)
 		}
 	})
-	return New(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+	return newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
 }
 
 // newLeader returns the store of the only server of a cluster.

@@ -62,9 +62,9 @@ func (s *Store) awaitsFirstLeader() bool {
 // gives up if a leader appears, or if the second copy of the state would exceed the memory limit.
 func (s *Store) loadStored(ctx context.Context) error {
 	scratch := state.NewMachine()
-	scratch.TempFile = s.Machine.TempFile
+	scratch.Dir = s.Machine.Dir
 	scratch.History().Limit(1)
-	limit, _ := s.Memory()
+	limit, _ := s.Memory.MemoryLimits()
 	snapshot := s.Machine.View().Bytes()
 	before := max(s.LiveHeap(), snapshot)
 	proceed := func() error {

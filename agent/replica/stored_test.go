@@ -22,8 +22,8 @@ func TestStoredViewNeedsMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 			depose(t, before)
-			s := New(Config{ID: "a", Machine: state.NewMachine(), Node: before.Node, Hold: testHold, Now: time.Now,
-				Memory: func() (own, lowest memory.Limit) { return limit, limit }, LiveHeap: func() int64 { return heap }})
+			s := newAlone(Config{ID: "a", Machine: state.NewMachine(), Node: before.Node, Hold: testHold, Now: time.Now})
+			s.Memory, s.LiveHeap = memoryLimits{limit, limit}, func() int64 { return heap }
 			go func() { _ = s.ServeStored(t.Context()) }()
 			began := time.Now()
 			_, meta, err := s.Read(t.Context(), mvcc.ReadOptions{Mode: mvcc.Stale}, &catalog.NodeQuery{Name: "host"})

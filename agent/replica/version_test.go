@@ -28,12 +28,12 @@ func TestVersionCheckWaitsForTheStart(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newStore(t)
-				s.Admit = func([]byte) error {
+				s.Versions = admitting(func([]byte) error {
 					if c.upgraded && s.Ready() == nil {
 						return nil
 					}
 					return &mvcc.Error{Code: mvcc.NotUpgraded}
-				}
+				})
 				if c.elects {
 					defer time.AfterFunc(time.Millisecond, func() { _, _ = s.Node.Bootstrap() }).Stop()
 				}

@@ -21,7 +21,7 @@ func (m *Machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0
 // The machine halts at an entry that it cannot decode, because continuing would make its state
 // diverge from the other servers; see [Machine.OnHalt].
 func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
-	results, done, mismatch := m.applyBatch(logs)
+	results, done := m.applyBatch(logs)
 	var retired int64
 	for _, tx := range done {
 		tx.notify()
@@ -30,15 +30,12 @@ func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 	if m.Retired != nil {
 		m.Retired(retired)
 	}
-	if mismatch != nil && m.OnMismatch != nil {
-		m.OnMismatch(mismatch.Index, mismatch.Want, mismatch.Have)
-	}
 	return results
 }
 
-// applyBatch applies log entries. It returns their results, the committed transactions whose
-// watchers the caller must wake, and the hash mismatch that an entry has revealed, if any.
-func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mismatch *Mismatch) {
+// applyBatch applies log entries. It returns their results, and the committed transactions whose
+// watchers the caller must wake.
+func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	results = make([]any, len(logs))
@@ -69,9 +66,7 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 		}
 		if check, ok := cmd.(*CheckHash); ok {
 			results[i] = Result{OK: true, Index: l.Index + b.view.basis().Offset}
-			if found := m.check(check, l.Index); found != nil {
-				mismatch = found
-			}
+			m.check(check, l.Index)
 			continue
 		}
 		if _, ok := cmd.(*RecordProtocol); (ok || formatVersion(l.Data) > 0) && b.view.Protocol() < tagVersion {
@@ -85,7 +80,7 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 	m.view.Store(b.view)
 	m.publishZnodes(&b)
 	m.recent.add(logs, results)
-	return results, b.done, mismatch
+	return results, b.done
 }
 
 // errHalted is the result of every log entry that a halted machine receives. The outcome is unknown
@@ -132,8 +127,8 @@ type batch struct {
 // apply applies the command of a log entry.
 func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 	m := b.machine
-	if m.Measure != nil {
-		defer m.Measure(cmd, time.Now())
+	if m.Metrics != nil {
+		defer m.Metrics.Applied(cmd, time.Now())
 	}
 	spec := schema.commands.byKind[e.Kind]
 	format := formatVersion(l.Data)

@@ -62,15 +62,11 @@ func (m *Machine) HashAt(index uint64) (mvcc.Hash, bool) {
 }
 
 // check compares the hash in c with this server's hash at c.Index. at is the index of the log entry
-// that carries c. check records and returns a mismatch, unless one has been recorded already.
-func (m *Machine) check(c *CheckHash, at uint64) *Mismatch {
-	have, ok := m.hashes.at(c.Index)
-	if !ok || c.Index >= at || have == c.Hash || m.mismatch.Load() != nil {
-		return nil
+// that carries c. check records a mismatch, unless one has been recorded already.
+func (m *Machine) check(c *CheckHash, at uint64) {
+	if have, ok := m.hashes.at(c.Index); ok && c.Index < at && have != c.Hash && m.mismatch.Load() == nil {
+		m.mismatch.Store(&Mismatch{Index: c.Index, Want: c.Hash, Have: have})
 	}
-	found := &Mismatch{Index: c.Index, Want: c.Hash, Have: have}
-	m.mismatch.Store(found)
-	return found
 }
 
 // ShrinkHashes divides the number of retained state hashes by factor, so that a test reaches the

@@ -18,18 +18,23 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// watched is a machine that records the mismatches that it reports through OnMismatch.
+// watched is a machine that records the mismatches that it finds.
 type watched struct {
 	*Machine
 	told []Mismatch
 }
 
-func newWatched() *watched {
-	w := &watched{Machine: NewMachine()}
-	w.OnMismatch = func(index uint64, want, have mvcc.Hash) {
-		w.told = append(w.told, Mismatch{Index: index, Want: want, Have: have})
+func newWatched() *watched { return &watched{Machine: NewMachine()} }
+
+func (w *watched) Apply(l *raft.Log) any { return w.ApplyBatch([]*raft.Log{l})[0] }
+
+func (w *watched) ApplyBatch(logs []*raft.Log) []any {
+	before := w.Mismatch()
+	results := w.Machine.ApplyBatch(logs)
+	if found := w.Mismatch(); found != nil && found != before {
+		w.told = append(w.told, *found)
 	}
-	return w
+	return results
 }
 
 func set(tb testing.TB, index uint64, value string) *raft.Log {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -17,23 +18,20 @@ import (
 // Readers get an immutable [View] from it, which they can use for as long as they like without a
 // lock.
 type Machine struct {
-	// OnMismatch is called when this server's state hash differs from the hash in a [CheckHash]
-	// command. It is called only once until the state is replaced. It must return quickly, because
-	// it delays the next log entries. Set it before any entry is applied.
-	OnMismatch func(index uint64, want, have mvcc.Hash)
-
 	// OnHalt is called once, with the reason, when the machine halts at an entry that it cannot
 	// decode; see [Machine.Halted]. It must return quickly. Set it before any entry is applied. If
 	// it is nil, the machine panics instead.
 	OnHalt func(error)
 
-	// Measure, if it is not nil, is called after each command has been applied, with the time at
-	// which applying it began. Set it before any entry is applied.
-	Measure func(cmd any, began time.Time)
+	// Metrics records how long each command takes to apply. It is nil in a temporary machine, such as
+	// one that verifies a snapshot. Set it before any entry is applied.
+	Metrics interface {
+		Applied(cmd any, began time.Time)
+	}
 
-	// TempFile creates a temporary file for the parts of an uploaded snapshot. If it is nil, the
-	// parts stay in memory. Set it before any entry is applied.
-	TempFile func() (*os.File, error)
+	// Dir creates the temporary file for the parts of an uploaded snapshot. If it is nil, the parts
+	// stay in memory. Set it before any entry is applied.
+	Dir interface{ TempFile() (*os.File, error) }
 
 	// Retired, if it is not nil, receives the estimated size of the rows that commands have just
 	// replaced or deleted. Older views may still keep those rows in memory. It must return quickly.
@@ -157,3 +155,12 @@ func (v *View) Recount() mvcc.Hash {
 	})
 	return sum
 }
+
+// HasPredecessor reports whether the cluster was created by a recovery of another cluster.
+func (m *Machine) HasPredecessor() bool { return m.View().Predecessor() != "" }
+
+// CA returns [View.CA] of the newest view.
+func (m *Machine) CA() (certificate, key []byte) { return m.View().CA() }
+
+// IsLocalToken reports whether a secret belongs to an ACL token that is valid only in this datacenter.
+func (m *Machine) IsLocalToken(secret string) bool { return m.View().ACL.IsLocal(acl.Secret(secret)) }

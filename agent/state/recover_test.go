@@ -73,7 +73,7 @@ func TestNewerLogIsRefused(t *testing.T) {
 		if err := errors.Join(err, WriteSnapshot(&saved, tx.commit())); err != nil {
 			t.Fatal(err)
 		}
-		for _, err := range []error{CheckEntry(entry), NewMachine().Restore(io.NopCloser(&saved))} {
+		for _, err := range []error{new(Machine).CheckEntry(entry), NewMachine().Restore(io.NopCloser(&saved))} {
 			if strings.Contains(fmt.Sprint(err), "needs a newer Muster") != (version > ProtocolVersion) {
 				t.Errorf("version %d: got %v", version, err)
 			}

@@ -41,7 +41,7 @@ func BenchmarkReplay(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				for _, l := range logs {
-					if err := CheckEntry(l.Data); err != nil {
+					if err := new(Machine).CheckEntry(l.Data); err != nil {
 						b.Fatal(err)
 					}
 				}

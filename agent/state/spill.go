@@ -35,14 +35,14 @@ type spilledData struct {
 // the data stays in memory.
 func (m *Machine) spill(row any) {
 	part, ok := row.(*RestorePart)
-	if !ok || len(part.Data) < minSpillBytes || m.TempFile == nil {
+	if !ok || len(part.Data) < minSpillBytes || m.Dir == nil {
 		return
 	}
 	m.spiller.mu.Lock()
 	defer m.spiller.mu.Unlock()
 	file := m.spiller.current.Value()
 	if file == nil || part.Number == 0 {
-		created, err := m.TempFile()
+		created, err := m.Dir.TempFile()
 		if err != nil {
 			return
 		}

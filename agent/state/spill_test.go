@@ -27,7 +27,7 @@ func TestUploadStaysOutOfMemory(t *testing.T) {
 		"disk full": func() (*os.File, error) { return nil, errors.New("no space left on device") },
 	} {
 		first, second, parts := NewMachine(), NewMachine(), 0
-		first.TempFile, second.TempFile = tempFile, tempFile
+		first.Dir, second.Dir = tempFiles(tempFile), tempFiles(tempFile)
 		for part := range slices.Chunk(upload.Bytes(), 1<<20) {
 			mustSubmit(t, first, &RestorePart{Upload: "u", Number: uint32(parts), Data: part})
 			parts++
@@ -52,3 +52,8 @@ func TestUploadStaysOutOfMemory(t *testing.T) {
 		t.Errorf("the state hash depends on where the parts are: %v", hashes)
 	}
 }
+
+// tempFiles is a directory whose temporary files come from a function.
+type tempFiles func() (*os.File, error)
+
+func (f tempFiles) TempFile() (*os.File, error) { return f() }

@@ -35,7 +35,7 @@ func (m *Machine) Rebuild(replay func(fsm raft.FSM, through uint64) error) error
 	defer m.mu.Unlock()
 	old, scratch := m.view.Load(), NewMachine()
 	through := max(m.applied, old.LogIndex(old.Index))
-	scratch.TempFile = m.TempFile
+	scratch.Dir = m.Dir
 	scratch.Expect(through)
 	if err := replay(scratch, through); err != nil {
 		return err

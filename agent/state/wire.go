@@ -232,7 +232,7 @@ func Encode(cmd any, at int64, origin mvcc.Origin) ([]byte, error) {
 }
 
 // Stamp sets the time in an encoded log entry to at, which is the leader's time in Unix
-// milliseconds. It ignores a truncated entry, which [CheckEntry] rejects.
+// milliseconds. It ignores a truncated entry, which [Machine.CheckEntry] rejects.
 func Stamp(entry []byte, at int64) {
 	if len(entry) >= headerLength {
 		binary.BigEndian.PutUint64(entry[2:], uint64(max(at, 0)))
@@ -361,7 +361,7 @@ func readOrigin(b []byte, o *mvcc.Origin) ([]byte, error) {
 
 // CheckEntry returns an error if this release cannot apply a log entry. Servers check
 // the whole log before they start serving.
-func CheckEntry(b []byte) error {
+func (*Machine) CheckEntry(b []byte) error {
 	d := replayers.Get().(*decoder)
 	_, _, err := d.entry(b)
 	if err != nil && !errors.Is(err, errSkip) {

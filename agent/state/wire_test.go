@@ -130,7 +130,7 @@ func TestEntriesThatCannotBeApplied(t *testing.T) {
 func TestUnknownKindThatMaySkip(t *testing.T) {
 	b := mustEncode(t, &kv.Set{Key: "a"})
 	b[0] = 99 | kindMaySkip
-	if err := CheckEntry(b); err != nil {
+	if err := new(Machine).CheckEntry(b); err != nil {
 		t.Errorf("CheckEntry: %v", err)
 	}
 	m := NewMachine()
@@ -166,7 +166,7 @@ func TestApplyPanicsAtWhatItCannotDecode(t *testing.T) {
 	}()
 	b := mustEncode(t, &kv.Set{Key: "a"})
 	b[0] = 99
-	if err := CheckEntry(b); err == nil {
+	if err := new(Machine).CheckEntry(b); err == nil {
 		t.Error("CheckEntry let it pass")
 	}
 	NewMachine().Apply(&raft.Log{Index: 77, Data: b})
@@ -179,7 +179,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, cmd, err := Decode(b)
 		if err != nil {
-			if !errors.Is(err, errSkip) && CheckEntry(b) == nil {
+			if !errors.Is(err, errSkip) && new(Machine).CheckEntry(b) == nil {
 				t.Error("CheckEntry passed an entry that cannot be decoded")
 			}
 			return

@@ -27,9 +27,11 @@ type Config struct {
 	Agent string
 	// ReadPrefixes selects the KV keys, etcd keys and znodes whose reads are recorded.
 	ReadPrefixes []string
-	// Accessor returns the accessor ID of a token, or "". It is nil if ACLs are disabled.
-	Accessor func(ctx context.Context, token string) string
-	Logger   *slog.Logger
+	// Tokens finds the accessor ID of a token, or "". It is nil if ACLs are disabled.
+	Tokens interface {
+		Accessor(ctx context.Context, token string) string
+	}
+	Logger *slog.Logger
 }
 
 // Log is an audit log. It is safe for concurrent use. A nil Log records nothing.
@@ -75,18 +77,18 @@ func New(c Config) *Log {
 // Identify sets r.Accessor to the accessor ID of the client's token. For a write, call Identify
 // before executing the request, because the write may delete that token.
 func (l *Log) Identify(r *Record, token string) {
-	if l == nil || l.config.Accessor == nil {
+	if l == nil || l.config.Tokens == nil {
 		return
 	}
 	// Try without waiting first. Most tokens are in memory, and creating a timer would cost more
 	// than writing the whole record.
-	r.Accessor = l.config.Accessor(l.expired, token)
+	r.Accessor = l.config.Tokens.Accessor(l.expired, token)
 	if r.Accessor != "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), quickLookup)
 	defer cancel()
-	r.Accessor = l.config.Accessor(ctx, token)
+	r.Accessor = l.config.Tokens.Accessor(ctx, token)
 	if r.Accessor == "" {
 		r.token, r.slow = &token, ctx.Err() != nil
 	}
@@ -109,7 +111,7 @@ func (l *Log) Add(r Record) {
 		defer l.lookups.Release(1)
 		ctx, cancel := context.WithTimeout(l.open, slowLookup)
 		defer cancel()
-		r.Accessor = l.config.Accessor(ctx, *r.token)
+		r.Accessor = l.config.Tokens.Accessor(ctx, *r.token)
 		l.enqueue(r, now)
 	}()
 }

@@ -105,14 +105,14 @@ func TestRecordLargerThanTheQueueIsWritten(t *testing.T) {
 func TestSlowLookupDelaysNoRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := new(disk)
-		l := New(Config{File: d, Accessor: func(ctx context.Context, token string) string {
+		l := New(Config{File: d, Tokens: lookup(func(ctx context.Context, token string) string {
 			select {
 			case <-time.After(time.Second):
 				return "accessor of " + token
 			case <-ctx.Done():
 				return ""
 			}
-		}})
+		})})
 		began, r := time.Now(), Record{Result: Failed}
 		l.Identify(&r, "a")
 		if l.Add(r); time.Since(began) > quickLookup {
@@ -157,3 +157,8 @@ func FuzzLine(f *testing.F) {
 		}
 	})
 }
+
+// lookup finds accessor IDs by calling the function.
+type lookup func(ctx context.Context, token string) string
+
+func (l lookup) Accessor(ctx context.Context, token string) string { return l(ctx, token) }

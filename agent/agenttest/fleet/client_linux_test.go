@@ -19,9 +19,11 @@ import (
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/replica/subscription"
 	"github.com/muster-sd/muster/agent/routing/forward"
+	"github.com/muster-sd/muster/agent/routing/forward/forwardtest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/agent/transport/rpc/rpctest"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
@@ -51,7 +53,7 @@ type serverList struct {
 func (l *serverList) Servers() []gossip.Member         { return *l.Load() }
 func (l *serverList) RTT(string) (time.Duration, bool) { return 0, false }
 
-func (l *serverList) resolve(id string) (string, error) {
+func (l *serverList) Resolve(id string) (string, error) {
 	for _, s := range l.Servers() {
 		if s.ID == id {
 			return s.Addr.String() + ":8300", nil
@@ -60,8 +62,10 @@ func (l *serverList) resolve(id string) (string, error) {
 	return "", fmt.Errorf("server %s has failed", id)
 }
 
-func (*serverList) Leaving() bool       { return false }
-func (*serverList) Expects(string) bool { return false }
+func (*serverList) Live() int             { return *agents }
+func (*serverList) Leaving() bool         { return false }
+func (*serverList) Expects(string) bool   { return false }
+func (*serverList) FollowsRecovery() bool { return false }
 
 // client is a simulated agent: the real RPC client, server selection and anti-entropy sync, with
 // instances that have a TTL check each, a keepalive RPC and a subscription.
@@ -115,15 +119,17 @@ func newClient(number int, servers *serverList) (*client, error) {
 	c := &client{number: number, node: nodeOf(number), seen: make([]atomic.Int64, *watches)}
 	members := func() int { return *agents }
 	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(clientAddr(number), 0))}
-	c.calls = rpc.NewClient(rpc.ClientConfig{ID: c.node.ID, Members: members, Resolve: servers.resolve, Dial: func(ctx context.Context, address string) (net.Conn, error) {
+	d := rpctest.Dialer(c.node.ID, "", nil)
+	d.Servers, d.Net = servers, func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dialer.DialContext(ctx, "tcp", address)
 		if err == nil {
 			conn = &countedConn{Conn: conn, count: &c.connections}
 		}
 		return conn, err
-	}})
-	c.store = forward.New(forward.Config{
-		ID: c.node.ID, Datacenter: "dc1", Pool: servers, Calls: c.calls, Hold: 7 * time.Second, Now: time.Now, TimeoutFactor: c.calls.TimeoutFactor,
+	}
+	c.calls = rpc.NewClient(rpc.ClientConfig{Dialer: d, Members: servers, Logger: slog.New(slog.DiscardHandler)})
+	c.store = forwardtest.New(forward.Config{
+		ID: c.node.ID, Datacenter: "dc1", Pool: servers, Calls: c.calls, Hold: 7 * time.Second, Now: time.Now, Timing: c.calls,
 	})
 	var err error
 	c.registry, err = local.New(local.Config{

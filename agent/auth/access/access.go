@@ -32,6 +32,8 @@ type Reader interface {
 // finder resolves a token from the agent's own data: a server's state, or a client agent's cache.
 type finder interface {
 	find(ctx context.Context, token string) (*acl.Authorizer, error)
+	// leaderTimeout returns how long the agent waits for the leader to look up an unknown token.
+	leaderTimeout() time.Duration
 }
 
 // errGone is the denial for a token that is known to have expired or been deleted. Unlike a token
@@ -40,10 +42,6 @@ var errGone = &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
 
 // Access resolves ACL tokens to permissions, for the requests that this agent serves locally.
 type Access struct {
-	// RoundTrip returns the round-trip time from a client agent to its server. It may be nil. Set
-	// it before the first use of the Access.
-	RoundTrip func() time.Duration
-
 	store          Reader
 	finder         finder
 	recovery       func() string   // returns the recovery token's secret, or ""
@@ -68,6 +66,8 @@ type server struct {
 	view   func(context.Context, mvcc.ReadOptions) (*state.View, mvcc.Meta, error)
 	rights *enforce.Enforcer
 }
+
+func (server) leaderTimeout() time.Duration { return lookupTimeout }
 
 func (s server) find(ctx context.Context, token string) (*acl.Authorizer, error) {
 	limited := ctx
@@ -116,11 +116,8 @@ func (a *Access) Authorizer(ctx context.Context, token string) (*acl.Authorizer,
 		return found, err
 	}
 	// Ask the leader, because the token may be so new that it has not reached this agent yet.
-	began, timeout := time.Now(), lookupTimeout
-	if a.RoundTrip != nil {
-		timeout = max(timeout, 2*a.RoundTrip())
-	}
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	began := time.Now()
+	limited, cancel := context.WithTimeout(ctx, a.finder.leaderTimeout())
 	defer cancel()
 	g, _, again := readGrants(limited, a.store, mvcc.ReadOptions{Token: token}, "")
 	switch {

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/agent/auth/enforce"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -81,7 +82,7 @@ func TestClient(t *testing.T) {
 				from.err = c.err
 			}
 			again := &servers{err: lost} // a denied token is looked up a second time
-			a := Client(nil, "n1", func() string { return "recovery" }, again, from, c.down, time.Now)
+			a := Client(cachetest.Pool(), "n1", func() string { return "recovery" }, again, from, link(0), c.down, time.Now)
 			authorizer, err := a.Authorizer(t.Context(), c.token)
 			got := refused
 			switch {
@@ -102,7 +103,7 @@ func TestClient(t *testing.T) {
 		})
 	}
 	from := &servers{tokens: known, meta: leader}
-	a := Client(nil, "n1", func() string { return "" }, from, from, Down{}, time.Now)
+	a := Client(cachetest.Pool(), "n1", func() string { return "" }, from, from, link(0), Down{}, time.Now)
 	if _, err := a.Authorizer(t.Context(), ""); mvcc.CodeOf(err) != mvcc.Denied {
 		t.Errorf("no token is the recovery token: %v", err)
 	}
@@ -124,7 +125,7 @@ func TestServer(t *testing.T) {
 			return state.NewMachine().View(), mvcc.Meta{}, nil
 		}
 		others := &servers{tokens: map[string]*acl.Granted{"new": {Accessor: "n", Open: true}}}
-		a := Server("n1", func() string { return "recovery" }, others, view, enforce.New(enforce.Config{Now: time.Now}))
+		a := Server("n1", func() string { return "recovery" }, others, view, enforce.New(enforce.Config{Now: time.Now, Caches: cachetest.Pool()}))
 		if _, err := a.Authorizer(t.Context(), "new"); mvcc.CodeOf(err) != mvcc.NoLeader {
 			t.Errorf("without a leader: %v", err)
 		}
@@ -195,7 +196,7 @@ func TestOnlyTheLeaderDeniesAnUnknownToken(t *testing.T) {
 			"expired":     {"expired", behind, slowLeader{}, mvcc.Denied},
 			"down policy": {"new", &servers{err: &mvcc.Error{Code: mvcc.NoLeader}}, slowLeader{}, mvcc.Denied},
 		} {
-			_, err := Client(nil, "n1", func() string { return "" }, c.leader, c.local, Down{Policy: "deny"}, time.Now).Authorizer(t.Context(), c.token)
+			_, err := Client(cachetest.Pool(), "n1", func() string { return "" }, c.leader, c.local, link(0), Down{Policy: "deny"}, time.Now).Authorizer(t.Context(), c.token)
 			if mvcc.CodeOf(err) != c.want || !errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) || c.want != mvcc.Denied && strings.Contains(err.Error(), "ACL not found") {
 				t.Errorf("%s: got code %d, want %d: %v", name, mvcc.CodeOf(err), c.want, err)
 			}
@@ -221,10 +222,14 @@ func (d distant) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 func TestDistantLeaderResolvesANewToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := distant{&servers{tokens: map[string]*acl.Granted{"new": {Accessor: "n"}}}, 1200 * time.Millisecond}
-		a := Client(nil, "n1", func() string { return "" }, leader, &servers{}, Down{Policy: "deny"}, time.Now)
-		a.RoundTrip = func() time.Duration { return leader.roundTrip }
+		a := Client(cachetest.Pool(), "n1", func() string { return "" }, leader, &servers{}, link(leader.roundTrip), Down{Policy: "deny"}, time.Now)
 		if _, err := a.Authorizer(t.Context(), "new"); err != nil {
 			t.Error(err)
 		}
 	})
 }
+
+// link is a link to servers with a fixed round-trip time.
+type link time.Duration
+
+func (l link) PreferredRoundTrip() time.Duration { return time.Duration(l) }

@@ -28,20 +28,31 @@ type Down struct {
 	Open bool
 }
 
+// Link is a client agent's link to its servers.
+type Link interface {
+	// PreferredRoundTrip returns the round-trip time to the server that is tried first, or zero.
+	PreferredRoundTrip() time.Duration
+}
+
 // Client returns the Access of a client agent, which gets the permissions of tokens from its
 // servers. kept must be a cache that keeps the results of stale reads up to date, and reports their
 // age while no server can be reached. store is used for lookups at the leader. The memory of the
-// compiled permissions is charged to pool, which may be nil.
-func Client(pool *cache.Pool, node string, recovery func() string, store, kept Reader, down Down, now func() time.Time) *Access {
-	c := client{kept, down, now, cache.New[*acl.Granted, *acl.Authorizer](maxAuthorizers, maxAuthorizerBytes).Join(pool)}
+// compiled permissions is charged to pool.
+func Client(pool *cache.Pool, node string, recovery func() string, store, kept Reader, link Link, down Down, now func() time.Time) *Access {
+	c := client{kept, link, down, now, cache.New[*acl.Granted, *acl.Authorizer](maxAuthorizers, maxAuthorizerBytes).Join(pool)}
 	return newAccess(node, recovery, store, c)
 }
 
 type client struct {
 	cached      Reader
+	link        Link
 	down        Down
 	now         func() time.Time
 	authorizers *cache.Cache[*acl.Granted, *acl.Authorizer]
+}
+
+func (c client) leaderTimeout() time.Duration {
+	return max(lookupTimeout, 2*c.link.PreferredRoundTrip())
 }
 
 func (c client) find(ctx context.Context, token string) (*acl.Authorizer, error) {

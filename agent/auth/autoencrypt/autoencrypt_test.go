@@ -22,7 +22,9 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // fixture connects clients to an issuer in memory.
@@ -45,32 +47,37 @@ func newFixture(t testing.TB) *fixture {
 	f, log := &fixture{distrusted: make(chan struct{}, 1)}, slog.New(slog.DiscardHandler)
 	f.replaceCA(t)
 	f.unreadable.Store(true)
-	f.issuer = &Issuer{
-		Datacenter: "dc1", Domain: "consul.", Count: func(string) {}, Logger: log,
-		Stored:    func() ([]byte, []byte) { return f.ca.Load().Certificate, f.ca.Load().Key },
-		Authorize: func(context.Context, string, string) error { return nil },
-	}
+	f.issuer = &Issuer{Datacenter: "dc1", Domain: "consul.", State: f, Store: f, Metrics: f, Logger: log}
 	f.config = ClientConfig{
 		Names:      Names{Node: "n1", DNS: []string{"N1.example."}, IPs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}},
 		Datacenter: "dc1", Path: filepath.Join(t.TempDir(), "agent.pem"), Certs: f, Installed: func() {}, Logger: log,
-		Token:   func() string { return "" },
-		Servers: func() []string { return []string{"dead", "live"} },
-		Dial: func(ctx context.Context, id string) (net.Conn, error) {
-			if f.dials.Add(1); f.down.Load() || id == "dead" {
-				return nil, net.ErrClosed
-			}
-			client, server := net.Pipe()
-			go f.issuer.answer(ctx, server)
-			return client, nil
-		},
-		Root: func(context.Context) ([]byte, error) {
-			if f.unreadable.Load() {
-				return nil, net.ErrClosed
-			}
-			return f.ca.Load().Certificate, nil
-		},
+		Pool: f, Dialer: f, Store: f,
 	}
 	return f
+}
+
+func (f *fixture) Count(string)            {}
+func (f *fixture) CA() ([]byte, []byte)    { return f.ca.Load().Certificate, f.ca.Load().Key }
+func (f *fixture) LiveServerIDs() []string { return []string{"dead", "live"} }
+
+func (f *fixture) DialSigning(ctx context.Context, id string) (net.Conn, error) {
+	if f.dials.Add(1); f.down.Load() || id == "dead" {
+		return nil, net.ErrClosed
+	}
+	client, server := net.Pipe()
+	go f.issuer.answer(ctx, server)
+	return client, nil
+}
+
+// Read authorizes all tokens but "weak" and "late" for the issuer, and gives clients the CA's certificate.
+func (f *fixture) Read(_ context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	switch {
+	case q.(*catalog.CARootQuery).ForNode != "":
+		return nil, mvcc.Meta{}, map[string]error{"weak": errors.New("denied"), "late": context.DeadlineExceeded}[o.Token]
+	case f.unreadable.Load():
+		return nil, mvcc.Meta{}, net.ErrClosed
+	}
+	return &catalog.CARoot{Certificate: f.ca.Load().Certificate}, mvcc.Meta{}, nil
 }
 
 func (f *fixture) replaceCA(t testing.TB) {
@@ -103,7 +110,7 @@ func TestCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.run(t)()
-		ca, err := parseAuthority(f.issuer.Stored())
+		ca, err := parseAuthority(f.CA())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -180,22 +187,34 @@ func TestUnusableCertificateIsReplaced(t *testing.T) {
 	})
 }
 
+const roundTrip = 1300 * time.Millisecond // 1.2 s, and some time for the server's work
+
+// distant is a fixture whose server is one roundTrip away.
+type distant struct {
+	*fixture
+	t *testing.T
+}
+
+func (d distant) DialSigning(ctx context.Context, _ string) (net.Conn, error) {
+	if !backoff.Sleep(ctx, 3*roundTrip) {
+		return nil, ctx.Err()
+	}
+	client, server := net.Pipe()
+	time.AfterFunc(roundTrip, func() { d.issuer.answer(d.t.Context(), server) })
+	return client, nil
+}
+
+func (d distant) Read(ctx context.Context, _ mvcc.ReadOptions, _ any) (any, mvcc.Meta, error) {
+	if !backoff.Sleep(ctx, roundTrip) {
+		return nil, mvcc.Meta{}, ctx.Err()
+	}
+	return &catalog.CARoot{Certificate: d.ca.Load().Certificate}, mvcc.Meta{}, nil
+}
+
 func TestDistantServer(t *testing.T) {
-	const roundTrip = 1300 * time.Millisecond // 1.2 s, and some time for the server's work
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		f.config.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
-			if !backoff.Sleep(ctx, 3*roundTrip) {
-				return nil, ctx.Err()
-			}
-			client, server := net.Pipe()
-			time.AfterFunc(roundTrip, func() { f.issuer.answer(t.Context(), server) })
-			return client, nil
-		}
-		f.config.Root = func(ctx context.Context) ([]byte, error) {
-			backoff.Sleep(ctx, roundTrip)
-			return f.ca.Load().Certificate, ctx.Err()
-		}
+		f.config.Dialer, f.config.Store = distant{f, t}, distant{f, t}
 		defer f.run(t)()
 		if time.Sleep(5 * roundTrip); f.installed.Load() == nil {
 			t.Fatal("the first request got no certificate")
@@ -222,9 +241,6 @@ func TestRequestWaitsForTheCA(t *testing.T) {
 
 func TestRejectedRequests(t *testing.T) {
 	f := newFixture(t)
-	f.issuer.Authorize = func(_ context.Context, token, _ string) error {
-		return map[string]error{"weak": errors.New("denied"), "late": context.DeadlineExceeded}[token]
-	}
 	cases := map[string]string{
 		`{"Node": "n", "Token": "weak"}`:                                             "denied",
 		`{"Node": "n", "Token": "late"}`:                                             "no cluster leader",

@@ -13,9 +13,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/auth/tokens"
 	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // CertStore is the part of [certs.Store] that a [Client] uses.
@@ -24,20 +28,25 @@ type CertStore interface {
 	Distrusted() <-chan struct{}
 }
 
+// Dialer connects to the [Issuer] on the server with a node ID; see [rpc.Dialer].
+type Dialer interface {
+	DialSigning(ctx context.Context, id string) (net.Conn, error)
+}
+
 // ClientConfig configures a [Client].
 type ClientConfig struct {
 	Names      Names
 	Datacenter string
 	// Path is the file for the certificate and its key. If it is empty, nothing is stored.
 	Path string
-	// Token returns the agent's current ACL token.
-	Token func() string
-	// Servers returns the IDs of the live servers. Dial connects to the [Issuer] on the server with
-	// the given ID.
-	Servers func() []string
-	Dial    func(ctx context.Context, id string) (net.Conn, error)
-	// Root returns the current CA certificate.
-	Root  func(context.Context) ([]byte, error)
+	// Tokens is nil if ACLs are disabled.
+	Tokens *tokens.Tokens
+	Pool   interface{ LiveServerIDs() []string }
+	// Members resolves the addresses for [Client.Resolve].
+	Members rpc.Resolver
+	Dialer  Dialer
+	// Store provides the current CA certificate.
+	Store Reader
 	Certs CertStore
 	// Installed is called after each certificate that Run obtains.
 	Installed func()
@@ -98,6 +107,15 @@ func (c *Client) install(certificate *tls.Certificate) {
 // Ready reports whether the agent has a certificate.
 func (c *Client) Ready() bool { return c.leaf.Load() != nil }
 
+// Resolve returns the address of the server with a node ID. It returns an error while this agent
+// waits for its first certificate, because the server would reject the connection.
+func (c *Client) Resolve(id string) (string, error) {
+	if !c.Ready() {
+		return "", errors.New("waiting for an auto_encrypt certificate")
+	}
+	return c.cfg.Members.Resolve(id)
+}
+
 // Expiry returns when the certificate expires. It requires [Client.Ready].
 func (c *Client) Expiry() time.Time { return c.leaf.Load().NotAfter }
 
@@ -145,11 +163,12 @@ func (c *Client) caChanged(ctx context.Context, distrusted bool) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	der, err := c.cfg.Root(ctx)
-	if err != nil {
-		return distrusted
+	value, _, err := c.cfg.Store.Read(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}, &catalog.CARootQuery{})
+	stored, _ := value.(*catalog.CARoot)
+	if stored == nil { // the query has failed, or the cluster has no CA
+		return err != nil && distrusted
 	}
-	root, err := x509.ParseCertificate(der)
+	root, err := x509.ParseCertificate(stored.Certificate)
 	return err == nil && c.leaf.Load().CheckSignatureFrom(root) != nil
 }
 

@@ -23,7 +23,7 @@ var errNoServer = errors.New("no server is known or alive; check retry_join")
 // fetch generates a new ECDSA P-256 key, and asks the servers in random order until one of them
 // issues a certificate for the key.
 func (c *Client) fetch(ctx context.Context) (*tls.Certificate, error) {
-	servers := c.cfg.Servers()
+	servers := c.cfg.Pool.LiveServerIDs()
 	if len(servers) == 0 {
 		return nil, errNoServer
 	}
@@ -31,7 +31,7 @@ func (c *Client) fetch(ctx context.Context) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &request{Names: c.cfg.Names, Token: c.cfg.Token()}
+	r := &request{Names: c.cfg.Names, Token: c.cfg.Tokens.Agent()}
 	r.PublicKey, err = x509.MarshalPKIXPublicKey(key.Public())
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (c *Client) fetch(ctx context.Context) (*tls.Certificate, error) {
 func (c *Client) exchange(ctx context.Context, server string, r *request) (*x509.Certificate, error) {
 	dialCtx, cancelDial := context.WithTimeout(ctx, requestTimeout)
 	defer cancelDial()
-	conn, err := c.cfg.Dial(dialCtx, server)
+	conn, err := c.cfg.Dialer.DialSigning(dialCtx, server)
 	if err != nil {
 		return nil, err
 	}

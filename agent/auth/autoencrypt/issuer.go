@@ -14,30 +14,43 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/mvcc"
 )
+
+// Reader evaluates queries of the replicated state.
+type Reader interface {
+	Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error)
+}
 
 // Issuer signs certificates on a server.
 type Issuer struct {
 	Datacenter, Domain string
 	// Lifetime overrides the validity period of certificates, unless it is zero.
 	Lifetime time.Duration
-	// Stored returns the CA's certificate and key from this server's state. Both are nil if the CA
-	// does not exist yet.
-	Stored func() (certificate, key []byte)
-	// Authorize returns an error unless the token may obtain a certificate for the node.
-	Authorize func(ctx context.Context, token, node string) error
-	// Count increments a counter.
-	Count  func(metric string)
-	Logger *slog.Logger
+	// State holds the CA's certificate and key. Both are nil if the CA does not exist yet.
+	State interface {
+		CA() (certificate, key []byte)
+	}
+	// Store checks whether a token may obtain a certificate for a node.
+	Store   Reader
+	Metrics interface{ Count(metric string) }
+	Logger  *slog.Logger
+
+	// extended is the last result of [Issuer.Secure], for the configuration from and the CA trusted.
+	mu             sync.Mutex
+	from, extended *tls.Config
+	trusted        []byte
 }
 
 // CreateCA generates the CA and stores it through apply, unless it exists already. It runs on the
 // leader, and retries until the CA exists or ctx is done.
 func (i *Issuer) CreateCA(ctx context.Context, apply func(ctx context.Context, cmd any) error) {
 	for logged := ""; ; {
-		if certificate, _ := i.Stored(); certificate != nil {
+		if certificate, _ := i.State.CA(); certificate != nil {
 			return
 		}
 		cmd, err := generateCA()
@@ -60,32 +73,25 @@ func (i *Issuer) CreateCA(ctx context.Context, apply func(ctx context.Context, c
 	}
 }
 
-// Secure wraps the server port's TLS settings, so that the port also accepts certificate requests
-// and the certificates issued by the CA. The returned function reuses its tls.Config until base or
-// the CA changes, because each new Config makes the port verify all open connections again.
-func (i *Issuer) Secure(base func() rpc.Security) func() rpc.Security {
-	var (
-		mu             sync.Mutex
-		from, extended *tls.Config
-		trusted        []byte
-	)
-	return func() rpc.Security {
-		mu.Lock()
-		defer mu.Unlock()
-		s := base()
-		if s.Config == nil {
-			return s
-		}
-		if certificate, key := i.Stored(); s.Config != from || !bytes.Equal(certificate, trusted) {
-			from, trusted, extended = s.Config, certificate, rpc.AllowSigning(s.Config)
-			if ca, err := parseAuthority(certificate, key); err == nil && extended.ClientCAs != nil {
-				extended.ClientCAs = extended.ClientCAs.Clone()
-				extended.ClientCAs.AddCert(ca.root)
-			}
-		}
-		s.Config = extended
+// Secure is like [rpc.SecuredBy], but the server port also accepts certificate requests and the
+// certificates issued by the CA. Secure reuses its tls.Config until own or the CA changes, because
+// each new Config makes the port verify all open connections again.
+func (i *Issuer) Secure(own *certs.Store) rpc.Security {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	s := rpc.SecuredBy(own)
+	if s.Config == nil {
 		return s
 	}
+	if certificate, key := i.State.CA(); s.Config != i.from || !bytes.Equal(certificate, i.trusted) {
+		i.from, i.trusted, i.extended = s.Config, certificate, rpc.AllowSigning(s.Config)
+		if ca, err := parseAuthority(certificate, key); err == nil && i.extended.ClientCAs != nil {
+			i.extended.ClientCAs = i.extended.ClientCAs.Clone()
+			i.extended.ClientCAs.AddCert(ca.root)
+		}
+	}
+	s.Config = i.extended
+	return s
 }
 
 // Serve answers certificate requests until ctx is done or l is closed.
@@ -118,12 +124,12 @@ func (i *Issuer) answer(ctx context.Context, conn net.Conn) {
 	reply := response{Certificate: certificate}
 	if err != nil {
 		reply.Error = err.Error()
-		i.Count("muster.auto_encrypt.rejected")
+		i.Metrics.Count("muster.auto_encrypt.rejected")
 		// Log only at the debug level, because an unauthenticated peer could flood the log. The
 		// client agent logs a warning itself.
 		i.Logger.Debug("Rejected a certificate request", "from", conn.RemoteAddr(), "error", err)
 	} else {
-		i.Count("muster.auto_encrypt.issued")
+		i.Metrics.Count("muster.auto_encrypt.issued")
 		i.Logger.Info("Issued a certificate", "node", node, "from", conn.RemoteAddr())
 	}
 	_ = json.NewEncoder(conn).Encode(reply) // if this fails, the client retries
@@ -140,7 +146,8 @@ func (i *Issuer) issue(ctx context.Context, from io.Reader) (node string, certif
 	}
 	ctx, cancel := context.WithTimeout(ctx, authorizeTimeout)
 	defer cancel()
-	if err := i.Authorize(ctx, r.Token, r.Node); errors.Is(err, context.DeadlineExceeded) {
+	_, _, err = i.Store.Read(ctx, mvcc.ReadOptions{Token: r.Token}, &catalog.CARootQuery{ForNode: r.Node})
+	if errors.Is(err, context.DeadlineExceeded) {
 		return "", nil, fmt.Errorf("no cluster leader responded within %v", authorizeTimeout)
 	} else if err != nil {
 		return "", nil, err
@@ -158,7 +165,7 @@ func (i *Issuer) issue(ctx context.Context, from io.Reader) (node string, certif
 // before that leader has created the CA.
 func (i *Issuer) awaitCA(ctx context.Context) (authority, error) {
 	for {
-		if certificate, key := i.Stored(); certificate != nil || ctx.Err() != nil {
+		if certificate, key := i.State.CA(); certificate != nil || ctx.Err() != nil {
 			return parseAuthority(certificate, key)
 		}
 		backoff.Sleep(ctx, caPollInterval)

@@ -32,7 +32,7 @@ type Config struct {
 	// Primary resolves tokens in the primary datacenter. It is nil unless this is a secondary
 	// datacenter.
 	Primary Primary
-	// Caches is the memory that the agent's caches share. It may be nil.
+	// Caches is the memory that the agent's caches share.
 	Caches *cache.Pool
 }
 

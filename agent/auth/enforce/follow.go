@@ -87,6 +87,14 @@ func (r *Enforcer) Authorizer(v *state.View, token string) (*acl.Authorizer, err
 	return a.Authorizer, nil
 }
 
+// Accessor returns the accessor ID of a token, or "" if the token is not valid.
+func (r *Enforcer) Accessor(v *state.View, token string) string {
+	if caller, err := r.Authorizer(v, token); err == nil {
+		return caller.Accessor
+	}
+	return ""
+}
+
 // granted returns a filter that fills in the result of an [acl.GrantsQuery].
 func (r *Enforcer) granted(v *state.View, a *caller, q *acl.GrantsQuery) (filter, error) {
 	of := a.Authorizer

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/incident/incidenttest"
+	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -34,7 +35,7 @@ type server struct {
 }
 
 func newServer(datacenter string, cluster byte) *server {
-	s := &server{machine: state.NewMachine(), rights: enforce.New(enforce.Config{Scope: acl.Scope{Datacenter: datacenter}, Now: time.Now})}
+	s := &server{machine: state.NewMachine(), rights: enforce.New(enforce.Config{Scope: acl.Scope{Datacenter: datacenter}, Now: time.Now, Caches: cachetest.Pool()})}
 	s.log(&state.Begin{Cluster: state.ClusterID{cluster}})
 	return s
 }
@@ -107,9 +108,7 @@ func (p *pair) start(tokens bool, downPolicy string) context.CancelFunc {
 	s.rights = enforce.New(s.rights.Config)
 	c := &Config{
 		Scope: s.rights.Scope, Primary: "dc1", ReplicateTokens: tokens, DownPolicy: downPolicy, TokenTTL: 30 * time.Second,
-		Token: func() string { return p.token.Load().(string) }, Remote: p, Local: s, Enforcer: s.rights, View: s.machine.View,
-		Propose: func(_ context.Context, cmd any) error { _, err := new(s.log(cmd)).Split(); return err },
-		Now:     time.Now, Logger: slog.New(&p.faults),
+		Tokens: p, Remote: p, Local: s, Leader: leader{s}, Machine: s.machine, Enforcer: s.rights, Caches: s.rights.Caches, Logger: slog.New(&p.faults),
 	}
 	s.router = &Router{Config: c, Replicator: NewReplicator(c), Resolver: NewResolver(ctx, c)}
 	s.rights.Primary = s.router.Resolver
@@ -118,6 +117,16 @@ func (p *pair) start(tokens bool, downPolicy string) context.CancelFunc {
 	settle()
 	return func() { stop(); synctest.Wait() }
 }
+
+// leader applies commands without checking ACLs.
+type leader struct{ *server }
+
+func (l leader) Apply(_ context.Context, cmd any) error {
+	_, err := new(l.log(cmd)).Split()
+	return err
+}
+
+func (p *pair) Replication() string { return p.token.Load().(string) }
 
 func settle() { time.Sleep(3 * time.Second) }
 

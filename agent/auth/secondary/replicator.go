@@ -90,7 +90,7 @@ func (r *Replicator) serve(term context.Context, requests ...request) (due func(
 			results[i] = r.reset(ctx)
 		}
 	}
-	table, token := r.View().ACL, r.Token()
+	table, token := r.Machine.View().ACL, r.Tokens.Replication()
 	export, err := r.round(ctx, table, token)
 	if term.Err() == nil {
 		r.record(export, err)
@@ -99,9 +99,9 @@ func (r *Replicator) serve(term context.Context, requests ...request) (due func(
 		q.done <- results[i]
 	}
 	return func() bool {
-		now := r.View().ACL
+		now := r.Machine.View().ACL
 		modified := now != table && (now.Source() != table.Source() || !maps.Equal(now.Digests(), table.Digests()))
-		return modified || r.Token() != token || (err != nil && !errors.Is(err, errSuspended))
+		return modified || r.Tokens.Replication() != token || (err != nil && !errors.Is(err, errSuspended))
 	}
 }
 
@@ -170,12 +170,12 @@ func (r *Replicator) record(applied *acl.Export, err error) {
 		if r.err != nil || !r.tried {
 			r.Logger.Info("ACL replication is up to date", "primary", r.Primary, incident.Replication.Ends(""))
 		}
-		s.LastSuccess = r.Now().Unix()
+		s.LastSuccess = r.Enforcer.Now().Unix()
 	} else {
 		if r.err == nil || mvcc.CodeOf(err) != mvcc.CodeOf(r.err) || errors.Is(err, errSuspended) != errors.Is(r.err, errSuspended) {
 			r.Logger.Warn("ACL replication failed", "error", err, incident.Replication.Begins(""))
 		}
-		s.LastError, s.LastErrorMessage = r.Now().Unix(), err.Error()
+		s.LastError, s.LastErrorMessage = r.Enforcer.Now().Unix(), err.Error()
 	}
 	r.tried, r.err = true, err
 }

@@ -116,7 +116,7 @@ func (r *Resolver) find(token string) (*acl.Authorizer, error) {
 		return old.authorizer, nil
 	case !unavailable(err):
 		return nil, err
-	case r.down().Allows && r.View().ACL.Source().Cluster != "":
+	case r.down().Allows && r.Machine.View().ACL.Source().Cluster != "":
 		// Allow everything only if this datacenter has replicated from the primary before. A
 		// primary that was never reached is probably misconfigured rather than down.
 		return r.allowAll, nil
@@ -145,7 +145,7 @@ func (r *Resolver) Cached(token string) *acl.Authorizer {
 func (r *Resolver) down() access.DownPolicy { return access.DownPolicyOf(r.DownPolicy) }
 
 func (r *Resolver) expired(a *acl.Authorizer) bool {
-	return a.ExpiresAt != 0 && r.Now().UnixNano() >= a.ExpiresAt
+	return a.ExpiresAt != 0 && r.Enforcer.Now().UnixNano() >= a.ExpiresAt
 }
 
 // refresh returns the cache entry of a token, or nil. If there is no entry or it is stale, refresh
@@ -154,7 +154,7 @@ func (r *Resolver) refresh(token string) (*entry, *lookup) {
 	key := tokenKey(sha256.Sum256([]byte(token)))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := version{r.View().ACL.RulesIndex(), r.writes}
+	now := version{r.Machine.View().ACL.RulesIndex(), r.writes}
 	old, _ := r.cached.Get(key)
 	if old != nil && old.version == now && time.Since(old.requestedAt) < r.TokenTTL {
 		return old, nil
@@ -201,7 +201,7 @@ func (r *Resolver) fetch(token string, old, next *entry) (err error) {
 		return err
 	}
 	// The token has these permissions now, even if the primary reports no time or its clock is ahead.
-	now := r.Now().UnixMilli()
+	now := r.Enforcer.Now().UnixMilli()
 	next.authorizer.UnchangedSince = min(cmp.Or(next.resolved.UnchangedSince, now), now)
 	return nil
 }
@@ -256,7 +256,7 @@ func (r *Resolver) recentlyTimedOut() bool {
 // waits briefly for a round of replication, because the token may be new. Concurrent callers share
 // one round.
 func (r *Resolver) CatchUp(token string) *state.View {
-	v := r.View()
+	v := r.Machine.View()
 	known, _ := v.ACL.Token(&acl.TokenQuery{Secret: acl.Secret(token)}, nil)
 	if known != nil || Independent(v.ACL) || r.recentlyTimedOut() {
 		return v
@@ -268,7 +268,7 @@ func (r *Resolver) CatchUp(token string) *state.View {
 	if time.Since(began) >= catchUpTimeout {
 		r.noteTimeout()
 	}
-	return r.View()
+	return r.Machine.View()
 }
 
 // syncWithLeader asks this datacenter's leader to run a round of replication, and waits until this

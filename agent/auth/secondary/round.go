@@ -134,7 +134,7 @@ func (r *Replicator) apply(ctx context.Context, t *acl.Table, changes *acl.Impor
 	for i, batch := range batches {
 		cmd := &acl.Replicate{Import: *batch, Source: source}
 		cmd.Source.Tokens = source.Tokens && (before.Tokens || i == len(batches)-1)
-		if err := r.Propose(ctx, cmd); err != nil {
+		if err := r.Leader.Apply(ctx, cmd); err != nil {
 			return fmt.Errorf("cannot store replicated ACLs: %w", err)
 		}
 	}
@@ -149,13 +149,13 @@ func (r *Replicator) reset(ctx context.Context) error {
 	if err != nil {
 		return r.remoteError(err)
 	}
-	t := r.View().ACL
+	t := r.Machine.View().ACL
 	return r.apply(ctx, t, &acl.Import{}, acl.Source{Cluster: primary.Cluster, Tokens: t.Source().Tokens})
 }
 
 // deleteExpired deletes expired local tokens. The primary deletes the global ones.
 func (r *Replicator) deleteExpired(ctx context.Context) {
-	t, now := r.View().ACL, r.Now().UnixNano()
+	t, now := r.Machine.View().ACL, r.Enforcer.Now().UnixNano()
 	if t.Source().Cluster == "" {
 		return
 	}

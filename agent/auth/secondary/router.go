@@ -84,7 +84,7 @@ func (r *Router) readUnreplicated(ctx context.Context, t *acl.Table, o mvcc.Read
 // Apply executes or rejects the commands that must not enter this datacenter's log. For all
 // others it returns nil.
 func (r *Router) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) *state.Result {
-	v := r.View()
+	v := r.Machine.View()
 	switch cmd.(type) {
 	case *acl.DescribeReplication:
 		return new(state.ResultWith(r.Replicator.describe()))

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/muster-sd/muster/agent/auth/enforce"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/limit/cache"
@@ -27,10 +28,9 @@ type Local interface {
 	Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error)
 }
 
-// Enforcer authorizes requests in this datacenter.
-type Enforcer interface {
-	Authorizer(v *state.View, token string) (*acl.Authorizer, error)
-	Write(v *state.View, token string, cmd any) *state.Result
+// Leader executes the commands of leader tasks.
+type Leader interface {
+	Apply(ctx context.Context, cmd any) error
 }
 
 // Config configures the components of this package.
@@ -44,20 +44,17 @@ type Config struct {
 	ReplicateTokens bool
 	DownPolicy      string
 	TokenTTL        time.Duration
-	// Token returns the current replication token.
-	Token func() string
+	// Tokens provides the current replication token.
+	Tokens interface{ Replication() string }
 
-	Remote   Remote
-	Local    Local
-	Enforcer Enforcer
-	// Caches is the memory that the agent's caches share. It may be nil.
+	Remote  Remote
+	Local   Local
+	Leader  Leader
+	Machine *state.Machine
+	// Enforcer authorizes requests in this datacenter, and provides the wall-clock time.
+	Enforcer *enforce.Enforcer
+	// Caches is the memory that the agent's caches share.
 	Caches *cache.Pool
-	// View returns the newest view of this server's state.
-	View func() *state.View
-	// Propose executes a command of a leader task.
-	Propose func(ctx context.Context, cmd any) error
-	// Now returns the wall-clock time.
-	Now    func() time.Time
 	Logger *slog.Logger
 }
 

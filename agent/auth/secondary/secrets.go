@@ -30,7 +30,7 @@ type secret struct {
 // the primary is unavailable, it returns the last known secret. If no secret is known yet and wait
 // is false, it fails with [mvcc.NotReady] instead of waiting for the primary.
 func (s *Secrets) Find(accessor string, wait bool) (string, error) {
-	if !s.resolvesRemotely(s.View().ACL) {
+	if !s.resolvesRemotely(s.Machine.View().ACL) {
 		return "", nil
 	}
 	s.mu.Lock()
@@ -64,7 +64,7 @@ func (s *Secrets) Find(accessor string, wait bool) (string, error) {
 func (s *Secrets) fetch(accessor string, e *secret) {
 	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 	defer cancel()
-	value, _, err := s.Remote.Read(ctx, mvcc.ReadOptions{Datacenter: s.Primary, Token: s.Token()}, &acl.TokenQuery{Accessor: accessor})
+	value, _, err := s.Remote.Read(ctx, mvcc.ReadOptions{Datacenter: s.Primary, Token: s.Tokens.Replication()}, &acl.TokenQuery{Accessor: accessor})
 	token, _ := value.(*acl.Token)
 	s.mu.Lock()
 	defer s.mu.Unlock()

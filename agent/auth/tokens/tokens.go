@@ -16,6 +16,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/internal/sys/atomicfile"
 )
@@ -54,12 +55,13 @@ type Config struct {
 	// Folder is the directory in which tokens that are set at run time are saved. If it is empty,
 	// they are not saved.
 	Folder string
-	// Changed is called after each change. It may be nil.
+	// Changed is called after each change.
 	Changed func()
 	Logger  *slog.Logger
 }
 
-// Tokens are the agent's own tokens. Their methods are safe for concurrent use.
+// Tokens are the agent's own tokens. Their methods are safe for concurrent use. An agent without
+// ACLs has a nil *Tokens, whose tokens are all empty.
 type Tokens struct {
 	cfg       Config
 	effective atomic.Pointer[map[string]string] // the tokens in use; the map is never modified
@@ -100,7 +102,19 @@ func (t *Tokens) Replication() string { return t.first(kindReplication) }
 // returns "" if there is none.
 func (t *Tokens) Recovery() string { return t.first(kindRecovery) }
 
+// RejectRecovery returns a denial if token is the agent's recovery token. That token is valid only
+// for local endpoints, and must never be sent to other agents.
+func (t *Tokens) RejectRecovery(token string) error {
+	if secret := t.Recovery(); secret != "" && acl.Secret(secret).Equal(acl.Secret(token)) {
+		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: the recovery token is valid only for this agent's local endpoints"}
+	}
+	return nil
+}
+
 func (t *Tokens) first(kinds ...string) string {
+	if t == nil {
+		return ""
+	}
 	use := *t.effective.Load()
 	for _, kind := range kinds {
 		if secret := use[kind]; secret != "" {
@@ -123,9 +137,7 @@ func (t *Tokens) Set(name, secret string) error {
 	if err := t.change(kind, secret); err != nil {
 		return err
 	}
-	if t.cfg.Changed != nil {
-		t.cfg.Changed()
-	}
+	t.cfg.Changed()
 	return nil
 }
 
@@ -150,7 +162,7 @@ func (t *Tokens) Configure(configured map[string]string) {
 	t.configured = configured
 	t.updateEffective()
 	t.mu.Unlock()
-	if changed && t.cfg.Changed != nil {
+	if changed {
 		t.cfg.Changed()
 	}
 }

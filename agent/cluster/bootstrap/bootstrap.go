@@ -226,7 +226,7 @@ var errStarting = errors.New("the server is still starting; retrying")
 // startingOr returns errStarting if err means that the other server does not serve RPCs yet,
 // because the original message would alarm operators. It returns other errors unchanged.
 func startingOr(err error) error {
-	if errors.Is(err, &rpc.Refusal{Status: rpc.StatusNotServed}) {
+	if errors.Is(err, &rpc.HandshakeError{Status: rpc.StatusNotServed}) {
 		return errStarting
 	}
 	return err

@@ -598,13 +598,13 @@ func TestServersThatStartAreNoAlarm(t *testing.T) {
 	for _, c := range []struct{ err, want error }{
 		{nil, nil},
 		{other, other},
-		{fmt.Errorf("cannot ask: %w", &rpc.Refusal{Status: rpc.StatusNotServed, Protocol: 2}), errStarting},
+		{fmt.Errorf("cannot ask: %w", &rpc.HandshakeError{Status: rpc.StatusNotServed, Protocol: 2}), errStarting},
 	} {
 		if got := startingOr(c.err); !errors.Is(got, c.want) || got != nil && strings.Contains(got.Error(), "protocol") {
 			t.Errorf("%v is told as %v, want %v", c.err, got, c.want)
 		}
 	}
-	refused := &rpc.Refusal{Status: rpc.StatusWrongCluster}
+	refused := &rpc.HandshakeError{Status: rpc.StatusWrongCluster}
 	if got := startingOr(refused); got != error(refused) {
 		t.Errorf("%v is told as %v", refused, got)
 	}

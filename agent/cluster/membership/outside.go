@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
 
 	"github.com/muster-sd/muster/agent/cluster/recovery"
 	"github.com/muster-sd/muster/agent/transport/method"
@@ -15,8 +16,8 @@ type Keyring interface{ ProvenKeys() [][]byte }
 
 // Outside calls servers that need not be in this agent's gossip pool, and may belong to any cluster.
 type Outside struct {
-	// Client configures the connection of each call, except for its address and its gossip key.
-	Client  rpc.ClientConfig
+	// Dialer opens the connection of each call, which sets the fields Servers and Keys.
+	Dialer  rpc.Dialer
 	Keyring Keyring
 }
 
@@ -27,7 +28,7 @@ type Outside struct {
 func (o *Outside) Call(ctx context.Context, id, address string, query []byte) ([]byte, error) {
 	for _, key := range o.Keyring.ProvenKeys() {
 		body, err := o.callWithKey(ctx, id, address, key, query)
-		if _, refused := errors.AsType[*rpc.Refusal](err); !refused {
+		if _, refused := errors.AsType[*rpc.HandshakeError](err); !refused {
 			return body, err
 		}
 	}
@@ -35,11 +36,11 @@ func (o *Outside) Call(ctx context.Context, id, address string, query []byte) ([
 }
 
 func (o *Outside) callWithKey(ctx context.Context, id, address string, key, query []byte) (body []byte, err error) {
-	c := o.Client
-	c.Resolve, c.Key = func(string) (string, error) { return address, nil }, func(string) []byte { return key }
-	client := rpc.NewClient(c)
+	d := o.Dialer
+	d.Servers, d.Keys = rpc.FixedAddress{Address: address}, rpc.FixedKey(key)
+	client := rpc.NewClient(rpc.ClientConfig{Dialer: d, Logger: slog.New(slog.DiscardHandler)})
 	defer client.Close()
-	err = client.Query(ctx, id, &rpc.QueryRequest{From: c.ID, Forwarded: true, Query: query}, func(r rpc.Reply) error {
+	err = client.Query(ctx, id, &rpc.QueryRequest{From: d.ID, Forwarded: true, Query: query}, func(r rpc.Reply) error {
 		body = append(body, r.Body...)
 		return nil
 	})

@@ -55,7 +55,7 @@ func checkBelongs(own string, servers []string, id string, s *ServerStats) error
 // error means that its cluster is not known yet.
 func (i *Inspector) MayAdd(ctx context.Context, id string) error {
 	stats, err := i.Status(ctx, id)
-	if refusal, ok := errors.AsType[*rpc.Refusal](err); ok && refusal.Status == rpc.StatusWrongCluster {
+	if refusal, ok := errors.AsType[*rpc.HandshakeError](err); ok && refusal.Status == rpc.StatusWrongCluster {
 		stats, err = ServerStats{Cluster: clusterText(refusal.HaveCluster)}, nil
 	}
 	if err != nil {

@@ -11,9 +11,12 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/consensus/consensustest"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/replica/replicatest"
 	"github.com/muster-sd/muster/agent/routing/forward"
+	"github.com/muster-sd/muster/agent/routing/forward/forwardtest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/transport/rpc"
 )
@@ -34,8 +37,9 @@ func (twoServers) Servers() []gossip.Member {
 
 func (twoServers) RTT(string) (time.Duration, bool) { return 0, false }
 
-func (twoServers) Leaving() bool       { return false }
-func (twoServers) Expects(string) bool { return false }
+func (twoServers) Leaving() bool         { return false }
+func (twoServers) Expects(string) bool   { return false }
+func (twoServers) FollowsRecovery() bool { return false }
 
 // deafCaller simulates servers that never respond.
 type deafCaller struct{}
@@ -55,7 +59,7 @@ func (deafCaller) Reachable(string) bool { return true }
 // newServers returns the forwarding store of the agent id, which reaches the servers a and b
 // through calls.
 func newServers(id string, calls forward.Caller) *forward.Store {
-	return forward.New(forward.Config{ID: id, Datacenter: "dc1", Pool: twoServers{}, Calls: calls, Hold: testHold, Now: time.Now})
+	return forwardtest.New(forward.Config{ID: id, Datacenter: "dc1", Pool: twoServers{}, Calls: calls, Hold: testHold, Now: time.Now})
 }
 
 // testHold is how long a request waits for a leader.
@@ -92,13 +96,13 @@ func newFollower(t *testing.T, query func(ctx context.Context, query []byte, eac
 	var nodes []*consensus.Node
 	for _, id := range []string{"a", "b"} {
 		machine := state.NewMachine()
-		node, err := consensus.Open(consensus.Config{ID: id, FSM: machine, Stream: net.Peer(id), Multiplier: 1})
+		node, err := consensustest.Open(consensus.Config{ID: id, FSM: machine, Stream: net.Peer(id), Multiplier: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
 		nodes = append(nodes, node)
 		servers := newServers(id, scripted{query: query})
-		follower = &Operator{Servers: servers, Server: &Server{Servers: servers, Replica: replica.New(replica.Config{
+		follower = &Operator{Servers: servers, Server: &Server{Servers: servers, Replica: replicatest.New(replica.Config{
 			ID: id, Datacenter: "dc1", Machine: machine, Node: node, Leader: servers, Hold: testHold, Now: time.Now,
 		})}}
 	}

@@ -9,7 +9,9 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/consensus/consensustest"
 	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/replica/replicatest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -22,12 +24,12 @@ func TestDivergedLeaderOffersNoState(t *testing.T) {
 	dropMetrics(t)
 	synctest.Test(t, func(t *testing.T) {
 		machine := state.NewMachine()
-		node, err := consensus.Open(consensus.Config{ID: "a", FSM: machine, Stream: memnet.New(1, 0).Peer("a"), Multiplier: 1})
+		node, err := consensustest.Open(consensus.Config{ID: "a", FSM: machine, Stream: memnet.New(1, 0).Peer("a"), Multiplier: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer node.Stop()
-		store := replica.New(replica.Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+		store := replicatest.New(replica.Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
 		_, err = node.Bootstrap()
 		if err := errors.Join(err, node.WaitLeader(t.Context()), store.ApplyOwn(t.Context(), mvcc.WriteOptions{}, &kv.Set{Key: "key"})); err != nil {
 			t.Fatal(err)

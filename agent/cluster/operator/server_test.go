@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/cluster/leader"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/replica/replicatest"
 	"github.com/muster-sd/muster/agent/state"
 )
 
@@ -35,7 +36,7 @@ func TestLeaderWithoutAReportListsAllServers(t *testing.T) {
 		defer stop()
 		s := &Server{
 			Name: "a", Members: namedByID{}, Inspector: namedByID{}, Autopilot: &leader.Autopilot{},
-			Replica: replica.New(replica.Config{ID: "a", Datacenter: "dc1", Machine: state.NewMachine(), Node: node, Hold: testHold, Now: time.Now}),
+			Replica: replicatest.New(replica.Config{ID: "a", Datacenter: "dc1", Machine: state.NewMachine(), Node: node, Hold: testHold, Now: time.Now}),
 		}
 		got, err := s.autopilotState(t.Context())
 		if err != nil || got.Healthy || len(got.Servers) != 2 {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/process/datadir"
 	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/replica/replicatest"
 	"github.com/muster-sd/muster/agent/state"
 )
 
@@ -80,7 +81,7 @@ func TestOnlyTheSoleVoterIsAlone(t *testing.T) {
 		follower, node, stop := newFollower(t, nil)
 		defer stop()
 		synctest.Wait()
-		leader := &Server{Replica: replica.New(replica.Config{ID: "a", Machine: state.NewMachine(), Node: node})}
+		leader := &Server{Replica: replicatest.New(replica.Config{ID: "a", Machine: state.NewMachine(), Node: node})}
 		if !leader.alone() || follower.Server.alone() {
 			t.Errorf("alone: the sole voter %t, the non-voter %t", leader.alone(), follower.Server.alone())
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/routing/forward"
+	"github.com/muster-sd/muster/agent/routing/forward/forwardtest"
 	"github.com/muster-sd/muster/agent/routing/route"
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
@@ -39,8 +40,9 @@ func (twoServers) Servers() []gossip.Member {
 
 func (twoServers) RTT(string) (time.Duration, bool) { return 0, false }
 
-func (twoServers) Leaving() bool       { return false }
-func (twoServers) Expects(string) bool { return false }
+func (twoServers) Leaving() bool         { return false }
+func (twoServers) Expects(string) bool   { return false }
+func (twoServers) FollowsRecovery() bool { return false }
 
 // perServer is a fake RPC client whose responses come from the test's query function.
 type perServer struct {
@@ -59,7 +61,7 @@ func (p perServer) Query(ctx context.Context, to string, r *rpc.QueryRequest, ea
 
 // newClient returns the Manager of a client agent that sends its requests to the servers a and b.
 func newClient(query func(ctx context.Context, to string, query []byte, each func(rpc.Reply) error) error) *Manager {
-	return New(Config{Servers: forward.New(forward.Config{
+	return New(Config{Servers: forwardtest.New(forward.Config{
 		ID: "c", Datacenter: "dc1", Pool: twoServers{}, Calls: perServer{query}, Hold: testHold, Now: time.Now,
 	})})
 }

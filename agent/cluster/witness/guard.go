@@ -27,7 +27,7 @@ type guard struct {
 	failedAt time.Time
 }
 
-// Guard implements [rpc.ClientConfig.Guard].
+// Guard implements [rpc.Witness].
 func (w *Witness) Guard(id, address string) rpc.Guard {
 	return (&guard{w: w, id: id, address: address, lock: make(chan struct{}, 1)}).permit
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/replica/replicatest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/consumer"
@@ -37,7 +38,7 @@ func TestWaitDoesNotRebuildAnUnchangedService(t *testing.T) {
 		})
 	}
 	s := &survey{
-		Surveyor: &Surveyor{Config: Config{Replica: replica.New(replica.Config{})}},
+		Surveyor: &Surveyor{Config: Config{Replica: replicatest.New(replica.Config{})}},
 		request:  consumer.Request{Service: "web", Node: "app-1"},
 	}
 	round := func() { s.update(m.View(), mvcc.Meta{}) }

@@ -21,10 +21,10 @@ var dialFaults = []struct {
 	matches func(error) bool
 	cause   cause
 }{
-	{"cluster", isOneOf(&rpc.Refusal{Status: rpc.StatusWrongCluster}), otherCluster},
-	{"target", isOneOf(&rpc.Refusal{Status: rpc.StatusWrongTarget}), otherServer},
-	{"tls", isOneOf(&rpc.Refusal{Status: rpc.StatusNoTLS}, &rpc.Refusal{Status: rpc.StatusTLSOnly}), tlsMismatch},
-	{"key", isOneOf(&rpc.Refusal{Status: rpc.StatusNoKey}), otherKey},
+	{"cluster", isOneOf(&rpc.HandshakeError{Status: rpc.StatusWrongCluster}), otherCluster},
+	{"target", isOneOf(&rpc.HandshakeError{Status: rpc.StatusWrongTarget}), otherServer},
+	{"tls", isOneOf(&rpc.HandshakeError{Status: rpc.StatusNoTLS}, &rpc.HandshakeError{Status: rpc.StatusTLSOnly}), tlsMismatch},
+	{"key", isOneOf(&rpc.HandshakeError{Status: rpc.StatusNoKey}), otherKey},
 	{"expired", isExpiry, expired},
 	{"untrusted", hasType[x509.UnknownAuthorityError], untrusted},
 	{"name", hasType[x509.HostnameError], wrongName},
@@ -32,7 +32,7 @@ var dialFaults = []struct {
 	{"expired", incident.TLSExpired.In, expired},
 	{"untrusted", incident.TLSUntrusted.In, untrusted},
 	{"rejected", incident.TLSRejected.In, tlsRejected},
-	{"limit", isOneOf(&rpc.Refusal{Status: rpc.StatusTooMany}), tooMany},
+	{"limit", isOneOf(&rpc.HandshakeError{Status: rpc.StatusTooMany}), tooMany},
 	{"files", isOneOf(syscall.EMFILE, syscall.ENFILE), noFiles},
 	{"ports", isOneOf(syscall.EADDRNOTAVAIL), noLocalPort},
 	{"route", isOneOf(syscall.ENETUNREACH, syscall.EHOSTUNREACH), noRoute},

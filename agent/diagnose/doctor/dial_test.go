@@ -25,10 +25,10 @@ func TestDialErrorsAreClassifiedByType(t *testing.T) {
 		{rejected(x509.UnknownAuthorityError{}), untrusted},
 		{rejected(x509.CertificateInvalidError{Cert: certificate, Reason: x509.Expired}), expired},
 		{rejected(x509.HostnameError{Certificate: certificate, Host: "a"}), wrongName},
-		{&rpc.Refusal{Status: rpc.StatusWrongTarget, HaveID: "expired"}, otherServer},
-		{&rpc.Refusal{Status: rpc.StatusTLSOnly}, tlsMismatch},
+		{&rpc.HandshakeError{Status: rpc.StatusWrongTarget, HaveID: "expired"}, otherServer},
+		{&rpc.HandshakeError{Status: rpc.StatusTLSOnly}, tlsMismatch},
 		{fmt.Errorf("server certificate-1: %w", syscall.ECONNREFUSED), noListener},
-		{&rpc.Refusal{Status: rpc.StatusTooMany}, tooMany},
+		{&rpc.HandshakeError{Status: rpc.StatusTooMany}, tooMany},
 		{fmt.Errorf("server expired-1: %w", certs.Explain(errors.New("remote error: tls: unknown certificate authority"))), untrusted},
 		{errors.New("connection refused"), noListener},
 	} {

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -39,7 +40,7 @@ func TestDeletedTokenNeverPassesForValid(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), linkTimeout)
 			defer cancel()
-			a := access.Client(nil, "a", func() string { return "" }, slowDenial(c.leader), slowDenial(c.server), access.Down{}, time.Now)
+			a := access.Client(cachetest.Pool(), "a", func() string { return "" }, slowDenial(c.leader), slowDenial(c.server), nearServers{}, access.Down{}, time.Now)
 			const servicesPerToken = 3
 			var secrets []string
 			for i := range servicesPerToken * c.tokens {
@@ -63,9 +64,9 @@ func TestDeletedTokenNeverPassesForValid(t *testing.T) {
 
 func TestUntestedBackupTokenIsNoPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		own, err := tokens.New(tokens.Config{})
+		own, err := tokens.New(tokens.Config{Changed: func() {}})
 		must(t, err)
-		p := &Prober{Tokens: own, Access: access.Client(nil, "a", func() string { return "" }, slowDenial(time.Hour), slowDenial(time.Hour), access.Down{}, time.Now)}
+		p := &Prober{Tokens: own, Access: access.Client(cachetest.Pool(), "a", func() string { return "" }, slowDenial(time.Hour), slowDenial(time.Hour), nearServers{}, access.Down{}, time.Now)}
 		job := backupJob{dir: t.TempDir(), scheduled: true, running: true, backupUnit: backupUnit{custom: true, environment: map[string]string{"MUSTER_HTTP_TOKEN": "a"}}}
 		if faults, untested := p.probeBackupToken(t.Context(), job); len(faults) > 0 || !untested {
 			t.Errorf("got the faults %v, and untested is %t", faults, untested)
@@ -89,3 +90,8 @@ func TestBackupProbeThatHangsIsAFailure(t *testing.T) {
 		}
 	}
 }
+
+// nearServers is a link to servers without a delay.
+type nearServers struct{}
+
+func (nearServers) PreferredRoundTrip() time.Duration { return 0 }

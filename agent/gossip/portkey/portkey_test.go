@@ -85,12 +85,12 @@ func TestWhichMembersKeepThePortOpen(t *testing.T) {
 		if c.remote {
 			pool.members, pool.remote = nil, pool.members
 		}
-		p := pool.gate().currentPolicy()
+		p := pool.gate().Policy()
 		if got := fmt.Sprint(p.UnprovenServers, p.UnprovenClients, p.UnprovenDatacenters); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}
-	if p := new(fakePool).gate().currentPolicy(); p != nil {
+	if p := new(fakePool).gate().Policy(); p != nil {
 		t.Errorf("without a key, the policy is %+v", p)
 	}
 }
@@ -112,14 +112,14 @@ func TestPolicyFollowsTheMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pool := &fakePool{keys: [][]byte{first}}
 		g := pool.gate()
-		before := g.currentPolicy()
+		before := g.Policy()
 		time.Sleep(policyAge)
-		if g.currentPolicy() != before {
+		if g.Policy() != before {
 			t.Error("an unchanged policy has another pointer")
 		}
 		pool.members = []gossip.Member{member("a", gossip.RoleClient, gossip.Alive, false)}
 		time.Sleep(policyAge)
-		if !g.currentPolicy().UnprovenClients {
+		if !g.Policy().UnprovenClients {
 			t.Error("an old agent that has joined is not admitted")
 		}
 	})
@@ -132,7 +132,7 @@ func TestRotationSpreadsTheReconnections(t *testing.T) {
 		const agents = 200
 		pool := &fakePool{keys: [][]byte{first}, size: 10_000}
 		server := pool.gate()
-		server.currentPolicy()
+		server.Policy()
 		var reconnected atomic.Int32
 		for range agents {
 			go pool.gate().Run(t.Context(), func(upgraded bool) {
@@ -143,11 +143,11 @@ func TestRotationSpreadsTheReconnections(t *testing.T) {
 		}
 		synctest.Wait()
 		pool.change(func() { pool.keys = [][]byte{second} })
-		if p := server.currentPolicy(); fmt.Sprintf("%s %s", p.Keys, p.Removed) != "[second] [first]" {
+		if p := server.Policy(); fmt.Sprintf("%s %s", p.Keys, p.Removed) != "[second] [first]" {
 			t.Fatalf("just after the removal, the policy is %+v", p)
 		}
 		var counts []int32
-		for len(server.currentPolicy().Removed) > 0 && len(counts) < 200 {
+		for len(server.Policy().Removed) > 0 && len(counts) < 200 {
 			time.Sleep(time.Second)
 			synctest.Wait()
 			counts = append(counts, reconnected.Swap(0))

@@ -55,7 +55,7 @@ type Source[K comparable] struct {
 	// may have accepted a renewal.
 	Expire func(context.Context, []K) error
 	// Serving reports whether the leader can currently acknowledge renewals. While it cannot, the
-	// TTLs do not run down. If Serving is nil, they always do.
+	// TTLs do not run down.
 	Serving func() bool
 	// What names the keys in log messages, in the plural.
 	What   string
@@ -115,7 +115,7 @@ func (t *Tracker[K]) Len() int {
 // leadership term.
 func (t *Tracker[K]) Run(ctx context.Context, s Source[K]) {
 	t.reset(ctx, s.Serving)
-	defer t.reset(ctx, nil)
+	defer t.reset(ctx, s.Serving)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	// Scanning the table and expiring keys have their own goroutines. This loop can therefore be

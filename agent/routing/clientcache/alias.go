@@ -28,7 +28,7 @@ func (c *Cache) ReadAliasTarget(ctx context.Context, from Reader, o mvcc.ReadOpt
 		// The servers have just confirmed that they know the real state of the alias check's
 		// target. Read the target again, because the first result may be from before they knew it.
 		r = c.ask(ctx, from, mvcc.ReadOptions{Token: o.Token}, q)
-	case c.config.GoneNodes == nil || !slices.Contains(c.config.GoneNodes(), target.Node):
+	case !slices.Contains(c.config.Members.GoneNames(), target.Node):
 		r = outcome{err: errHeld}
 	}
 	return r.value, r.meta, r.err

@@ -44,9 +44,11 @@ type Servers struct {
 	// Subscribed is set if the Reader serves all blocking queries over one long-lived RPC (the
 	// agent's subscription), instead of one RPC per query.
 	Subscribed bool
-	// Scale lengthens a retry or refresh interval according to the size of the cluster. It may be
-	// nil.
-	Scale func(time.Duration) time.Duration
+	// Scaler lengthens a retry or refresh interval according to the size of the cluster. It is nil on
+	// a server, which caches only the results of other datacenters.
+	Scaler interface {
+		Scale(time.Duration) time.Duration
+	}
 }
 
 // Config configures a discovery cache.
@@ -62,16 +64,20 @@ type Config struct {
 	// limit.
 	ACLs     bool
 	TokenTTL time.Duration
-	// Caches is the memory pool that the agent's caches share. It may be nil. The discovery cache's
-	// entries count against the pool's limit. The pool cannot evict them, because an evicted entry
-	// could not be fetched again during an outage.
+	// Caches is the memory pool that the agent's caches share. The discovery cache's entries count
+	// against the pool's limit. The pool cannot evict them, because an evicted entry could not be
+	// fetched again during an outage.
 	Caches *cache.Pool
-	// OwnTokens returns the agent's tokens that can read the catalog. It may be nil.
-	OwnTokens func() []string
-	// GoneNodes returns the names of the members that gossip reports as failed or left. It may be nil.
-	GoneNodes func() []string
-	Now       func() time.Time
-	Logger    *slog.Logger
+	// Tokens holds the agent's tokens that can read the catalog. It is nil if ACLs are disabled, and on
+	// a server.
+	Tokens interface {
+		DNS() string
+		Agent() string
+	}
+	// Members lists the members that gossip reports as failed or left.
+	Members interface{ GoneNames() []string }
+	Now     func() time.Time
+	Logger  *slog.Logger
 }
 
 // Counts holds the metrics of all caches of an agent.

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -77,12 +78,7 @@ func withCache(t *testing.T, test func(*cacheFixture)) {
 		}
 		f.config = Config{
 			Dir: t.TempDir(), Datacenter: "dc1", MaxAge: 72 * time.Hour, ACLs: true, Now: time.Now, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
-			OwnTokens: func() []string { return []string{ownToken} },
-			GoneNodes: func() []string {
-				f.mu.Lock()
-				defer f.mu.Unlock()
-				return f.gone
-			},
+			Tokens: steadyAgent{}, Members: f, Caches: cachetest.Pool(),
 		}
 		f.start()
 		defer func() {
@@ -361,3 +357,21 @@ func (f *cacheFixture) idle() {
 	time.Sleep(followFor + followWait + time.Second)
 	synctest.Wait()
 }
+
+func (f *cacheFixture) GoneNames() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.gone
+}
+
+// steadyAgent is an agent with the token ownToken, whose gossip pool has lost no member.
+type steadyAgent struct{}
+
+func (steadyAgent) DNS() string         { return ownToken }
+func (steadyAgent) Agent() string       { return ownToken }
+func (steadyAgent) GoneNames() []string { return nil }
+
+// scaledBy multiplies each interval.
+type scaledBy time.Duration
+
+func (s scaledBy) Scale(d time.Duration) time.Duration { return time.Duration(s) * d }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -112,7 +113,7 @@ func newHistory(t *testing.T, seed int) *history {
 		servers: &modelServers{changed: make(chan struct{})},
 		config: Config{
 			Dir: t.TempDir(), Datacenter: "dc1", MaxAge: 72 * time.Hour, ACLs: true, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
-			OwnTokens: func() []string { return []string{ownToken} },
+			Tokens: steadyAgent{}, Members: steadyAgent{}, Caches: cachetest.Pool(),
 		},
 	}
 	h.servers.state = serverState{generation: mvcc.Generation{Known: true, Cluster: 1}, born: time.Now(), index: 100, aclIndex: 100, token: readsAll}

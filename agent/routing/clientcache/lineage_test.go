@@ -215,7 +215,7 @@ func TestHoldsKeepTheirEnds(t *testing.T) {
 func TestEmptyResultsAreTrustedSoonerInASmallCluster(t *testing.T) {
 	for factor, wait := range map[time.Duration]time.Duration{1: 15 * time.Second, 2: 45 * time.Second, 6: 2 * time.Minute} {
 		withCache(t, func(f *cacheFixture) {
-			f.servers.Scale = func(d time.Duration) time.Duration { return factor * d }
+			f.servers.Scaler = scaledBy(factor)
 			f.restart()
 			f.want("a b")
 			f.wipe("", nil)

@@ -158,8 +158,8 @@ func (c *Cache) sleep(ctx context.Context, d time.Duration) bool {
 
 // scaled returns the interval d, lengthened according to the size of the cluster.
 func (t *table) scaled(d time.Duration) time.Duration {
-	if t.servers.Scale != nil {
-		return t.servers.Scale(d)
+	if t.servers.Scaler != nil {
+		return t.servers.Scaler.Scale(d)
 	}
 	return d
 }

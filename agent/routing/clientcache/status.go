@@ -73,7 +73,15 @@ func (c *Cache) Status() (s Status) {
 
 // inUse reports whether a token is one of the agent's own, or a client has recently presented it.
 func (t *table) inUse(key ownerKey, o *owner) bool {
-	return time.Since(o.presented) < tokenUseWindow || (t.config.OwnTokens != nil && slices.Contains(t.config.OwnTokens(), key.token))
+	return time.Since(o.presented) < tokenUseWindow || slices.Contains(t.ownTokens(), key.token)
+}
+
+// ownTokens returns the agent's tokens that can read the catalog.
+func (t *table) ownTokens() []string {
+	if t.config.Tokens == nil {
+		return nil
+	}
+	return slices.Compact([]string{t.config.Tokens.DNS(), t.config.Tokens.Agent()})
 }
 
 // addTo adds the lost instances and nodes that the cache still serves from h to the map held. It

@@ -221,7 +221,7 @@ func TestLostTokens(t *testing.T) {
 			f.want("a b (2 held)")
 		},
 		"are held by an agent without tokens": func(f *cacheFixture) {
-			f.config.OwnTokens = nil
+			f.config.Tokens = nil
 			f.restart()
 			f.want("a b")
 			f.wipe("", errNoToken)

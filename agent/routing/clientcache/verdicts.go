@@ -82,10 +82,7 @@ func (c *Cache) watchHolds(o *owner, token string) {
 // instances with its own tokens. It releases c.mu during those requests. The DNS token needs
 // service:read and node:read for that query, and the agent token needs only service:read.
 func (c *Cache) hideStopped(o *owner, items []heldItem) {
-	if c.config.OwnTokens == nil {
-		return
-	}
-	for _, token := range c.config.OwnTokens() {
+	for _, token := range c.ownTokens() {
 		known := c.verdictsOn(c.ctx, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, items).verdicts
 		for e := range o.entries {
 			if e.hold != nil && e.hold.markDown(known) {
@@ -110,13 +107,11 @@ func (o *owner) decidedBy(known verdicts) (entries []*entry) {
 // failed or left. It returns the instances that are still held.
 func (c *Cache) expireHolds(o *owner) (items []heldItem) {
 	gone := map[string]bool{}
-	if c.config.GoneNodes != nil {
-		c.mu.Unlock()
-		for _, name := range c.config.GoneNodes() {
-			gone[name] = true
-		}
-		c.mu.Lock()
+	c.mu.Unlock()
+	for _, name := range c.config.Members.GoneNames() {
+		gone[name] = true
 	}
+	c.mu.Lock()
 	for e := range o.entries {
 		if h := e.hold; h != nil {
 			c.release(e, func(i heldItem) bool { return i.isOver() || gone[i.target.Node] })

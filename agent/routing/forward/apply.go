@@ -25,15 +25,13 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 	if refusal := state.Prepare(cmd); refusal != nil {
 		return refusal.Split()
 	}
-	defer s.Measure(cmd, time.Now())
+	defer s.Metrics.Command(cmd, time.Now())
 	command, err := state.Encode(cmd, s.Now().UnixMilli(), o.Origin)
 	if err != nil {
 		return state.Result{}, err
 	}
-	if s.Admit != nil {
-		if err := s.Admit(command); err != nil {
-			return state.Result{}, err
-		}
+	if err := s.Versions.Admit(command); err != nil {
+		return state.Result{}, err
 	}
 	var body []byte
 	err = s.sendWrite(ctx, method.Command, func(ctx context.Context, id string) (err error) {
@@ -173,7 +171,7 @@ func (s *Store) hasLeader(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.scaled(probeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, s.Scale(probeTimeout))
 	defer cancel()
 	q := rpc.QueryRequest{From: s.ID, Short: true, Options: mvcc.ReadOptions{Mode: mvcc.Default}, Query: query}
 	err = s.Calls.Query(ctx, id, &q, func(rpc.Reply) error { return nil })

@@ -327,7 +327,7 @@ func TestResponsesReachTheCaller(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.Calls, s.Admit = replyingCaller{body: rejection}, func([]byte) error { return nil }
+		s.Calls = replyingCaller{body: rejection}
 		if _, err := s.Apply(t.Context(), mvcc.WriteOptions{}, &kv.Set{Key: "x"}); mvcc.CodeOf(err) != mvcc.Invalid {
 			t.Errorf("Apply returned %v", err)
 		}

@@ -109,7 +109,7 @@ func TestLargeClusterDoesNotRepeatSlowReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls := &countedTardyCaller{tardyCaller: tardyCaller{takes: 2 * staleReadTimeout}}
 		r := newStore(twoServers{}, 7*time.Second)
-		r.Calls, r.TimeoutFactor = calls, func() int { return 6 }
+		r.Calls, r.Timing = calls, timing{factor: 6}
 		if _, err := r.Query(t.Context(), mvcc.ReadOptions{Mode: mvcc.Stale}, []byte("q")); err != nil || calls.queries.Load() != 1 {
 			t.Errorf("got %v after %d queries, want success after one", err, calls.queries.Load())
 		}

@@ -14,7 +14,7 @@ type Reader = clientcache.Reader
 // AsSubscribed describes the servers to a client agent's discovery cache, whose blocking queries
 // share the Store's subscription.
 func (s *Store) AsSubscribed() clientcache.Servers {
-	return clientcache.Servers{Subscribed: true, Scale: s.scaled}
+	return clientcache.Servers{Subscribed: true, Scaler: s}
 }
 
 // Settled is a Reader that does not report a service as empty while the catalog may lack this

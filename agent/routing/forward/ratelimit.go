@@ -49,7 +49,8 @@ func (s *Store) allow(r callers.Request) error {
 	if s.rate.Allow(r.Caller(valid || r.Token == "")) {
 		return nil
 	}
-	s.Exceeded()
+	s.Metrics.Count("client.rpc.exceeded")
+	s.Incidents.RateLimited()
 	return &mvcc.Error{Code: mvcc.RetryElsewhere, Text: textRate}
 }
 

@@ -32,8 +32,9 @@ func (failedServers) Servers() []gossip.Member {
 	return out
 }
 
-func (failedServers) Leaving() bool       { return false }
-func (failedServers) Expects(string) bool { return false }
+func (failedServers) Leaving() bool         { return false }
+func (failedServers) Expects(string) bool   { return false }
+func (failedServers) FollowsRecovery() bool { return false }
 
 // noServers is a pool without servers.
 type noServers struct{ twoServers }

@@ -183,7 +183,7 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 
 // lags reports whether a result comes from a server that lacks the leader's recent changes.
 func (s *Store) lags(meta mvcc.Meta) bool {
-	return meta.Mode == mvcc.Stale && meta.LastContact > rpc.MaxLag && meta.LastContact > s.scaled(rpc.MaxLag)
+	return meta.Mode == mvcc.Stale && meta.LastContact > rpc.MaxLag && meta.LastContact > s.Scale(rpc.MaxLag)
 }
 
 // askCurrent repeats a read at another server, because the first response came from a server that
@@ -195,7 +195,7 @@ func (s *Store) askCurrent(ctx context.Context, r rpc.QueryRequest, lagging rpc.
 	if len(servers) == 0 || s.Servers.avoids(servers[0], time.Now(), false) {
 		return lagging
 	}
-	limited, cancel := context.WithTimeout(ctx, max(s.scaled(hedgeDelay)/2, 2*s.RoundTrip(servers[0])))
+	limited, cancel := context.WithTimeout(ctx, max(s.Scale(hedgeDelay)/2, 2*s.Timing.RoundTrip(servers[0])))
 	defer cancel()
 	reply, err := s.askOne(limited, servers[0], r)
 	if limited.Err() != nil && ctx.Err() == nil {
@@ -228,7 +228,7 @@ func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest
 			cancel() // abandon the request to the first server
 		}
 	}
-	slow := s.scaled(hedgeDelay)
+	slow := s.Scale(hedgeDelay)
 	if r.Options.Index > 0 {
 		slow = math.MaxInt64
 	}
@@ -251,7 +251,7 @@ func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest
 
 // askOne sends a request to one server and reports the outcome to the router.
 func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.Reply, error) {
-	limited, idle := rpc.NewIdleTimer(ctx, s.attemptTimeout(r.Options, s.RoundTrip(id)))
+	limited, idle := rpc.NewIdleTimer(ctx, s.attemptTimeout(r.Options, s.Timing.RoundTrip(id)))
 	r.Progress = idle.Restart
 	var reply rpc.Reply
 	keep := func(got rpc.Reply) error {
@@ -272,7 +272,7 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 	}
 	switch {
 	case err == nil && s.lags(reply.Meta):
-		s.Servers.setLagging(id, s.scaled(minAvoidTime))
+		s.Servers.setLagging(id, s.Scale(minAvoidTime))
 	case err == nil:
 		s.Servers.Served(id)
 	case ctx.Err() == nil && rpc.TryElsewhere(err):
@@ -290,7 +290,7 @@ func (s *Store) attemptTimeout(o mvcc.ReadOptions, roundTrip time.Duration) time
 		limit = min(limit, o.Wait+timeout)
 	}
 	if o.Index == 0 && o.Mode == mvcc.Stale {
-		limit = min(limit, max(s.scaled(staleReadTimeout), staleReadRoundTrips*roundTrip))
+		limit = min(limit, max(s.Scale(staleReadTimeout), staleReadRoundTrips*roundTrip))
 	}
 	return limit
 }

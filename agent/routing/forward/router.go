@@ -25,6 +25,9 @@ type Pool interface {
 	// Expects reports whether this agent has instances of a service, and has joined so recently
 	// that they may not be in the catalog yet.
 	Expects(service string) bool
+	// FollowsRecovery reports whether this agent's cluster was created by a quorum recovery. It must
+	// work even while the servers are down.
+	FollowsRecovery() bool
 }
 
 // Router chooses the order in which this agent tries the servers. Near servers come first, and
@@ -34,7 +37,6 @@ type Pool interface {
 type Router struct {
 	self, datacenter string
 	pool             Pool
-	recovered        func() bool // see [Config.Recovered]
 
 	// probe sends a server a request that needs a leader, and returns its error. If probe is nil, a
 	// failed server is tried last for a fixed time, and is then used again without a test.
@@ -107,7 +109,7 @@ func (r *Router) choose(now time.Time) []string {
 	// If this cluster was created by a recovery from a loss of quorum, skip servers that advertise
 	// no cluster ID. Such a server is either still empty, or belongs to the former cluster and has
 	// not announced its ID yet.
-	recovered := (r.recovered != nil && r.recovered()) ||
+	recovered := r.pool.FollowsRecovery() ||
 		slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Status == gossip.Alive && m.Tags[gossip.PredecessorTag] != "" })
 	for _, m := range servers {
 		if m.Status != gossip.Alive || m.ID == r.self || m.Tags[gossip.RecoveringTag] != "" || m.Tags["dc"] != r.datacenter || (recovered && m.Tags[gossip.ClusterTag] == "") {

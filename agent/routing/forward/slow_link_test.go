@@ -146,7 +146,7 @@ func TestStaleReadWaitsForADistantServer(t *testing.T) {
 	for roundTrip, wantTimeout := range map[time.Duration]bool{300 * time.Millisecond: true, 1200 * time.Millisecond: false} {
 		synctest.Test(t, func(t *testing.T) {
 			s, began := newStore(twoServers{}, 7*time.Second), time.Now()
-			s.Calls, s.RoundTrip = tardyCaller{takes: 3600 * time.Millisecond}, func(string) time.Duration { return roundTrip }
+			s.Calls, s.Timing = tardyCaller{takes: 3600 * time.Millisecond}, timing{1, roundTrip}
 			_, err := s.askOne(t.Context(), "a", rpc.QueryRequest{Options: mvcc.ReadOptions{Mode: mvcc.Stale}})
 			if (err != nil) != wantTimeout || (wantTimeout && time.Since(began) != staleReadTimeout) {
 				t.Errorf("at a round trip of %v: got %v after %v", roundTrip, err, time.Since(began))

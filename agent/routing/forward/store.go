@@ -35,6 +35,23 @@ type Caller interface {
 	Reachable(id string) bool
 }
 
+// Timing adapts timeouts to the cluster; see [rpc.Client].
+type Timing interface {
+	// TimeoutFactor returns a multiplier for the time after which a slow read is abandoned or also
+	// sent to another server. A large cluster needs longer times, because the repeated reads would
+	// keep its servers slow.
+	TimeoutFactor() int
+	// RoundTrip returns the round-trip time to a server, or zero if that time is unknown. Short
+	// timeouts are extended for a distant server.
+	RoundTrip(id string) time.Duration
+}
+
+// Metrics records the store's metrics; see telemetry.Registry.
+type Metrics interface {
+	Command(cmd any, began time.Time)
+	Count(metric string)
+}
+
 // Config configures a [Store].
 type Config struct {
 	// ID is the node ID of this agent.
@@ -43,33 +60,23 @@ type Config struct {
 	Datacenter string
 	Pool       Pool
 	Calls      Caller
-	// Admit returns an error for an encoded command that some server of the cluster could not
-	// apply. If it is nil, all commands are sent.
-	Admit func(command []byte) error
-	// Measure records the duration of a command. It may be nil.
-	Measure func(cmd any, began time.Time)
-	// Exceeded is called for each request over the rate limit. It may be nil.
-	Exceeded func()
+	Timing     Timing
+	Metrics    Metrics
+	// Versions rejects an encoded command that some server of the cluster could not apply.
+	Versions interface{ Admit(command []byte) error }
+	// Incidents is told of each request over the rate limit.
+	Incidents interface{ RateLimited() }
 	// Hold is the hold timeout: how long a request is retried while no server, or no leader, is
 	// available.
 	Hold time.Duration
-	// TimeoutFactor returns a multiplier for the time after which a slow read is abandoned or also
-	// sent to another server. A large cluster needs longer times, because the repeated reads would
-	// keep its servers slow. Nil means 1.
-	TimeoutFactor func() int
-	// RoundTrip returns the round-trip time to a server, or zero if that time is unknown. Short
-	// timeouts are extended for a distant server. It may be nil.
-	RoundTrip func(id string) time.Duration
 	// Now returns the wall-clock time.
 	Now func() time.Time
-	// Caches is the memory that the agent's caches share. It may be nil.
+	// Caches is the memory that the agent's caches share. It is nil for a temporary store, which the
+	// pool would keep in memory.
 	Caches *cache.Pool
-	// Recovered reports whether this agent's cluster was created by a quorum recovery. It must work
-	// even while the servers are down. It may be nil.
-	Recovered func() bool
-	// Refusal returns an error while the agent refuses servers that lack its latest data. That error
-	// replaces the usual one of an outage. Refusal may be nil.
-	Refusal func() error
+	// Witness returns an error while the agent refuses servers that lack its latest data. That error
+	// replaces the usual one of an outage. Witness is nil on a server.
+	Witness interface{ Err() error }
 }
 
 // Store gives access to the replicated state through RPCs to the servers.
@@ -106,18 +113,6 @@ type answer struct {
 
 // New returns a Store that has no rate limit or RPC timeout until [Store.SetLimits] is called.
 func New(cfg Config) *Store {
-	if cfg.Measure == nil {
-		cfg.Measure = func(any, time.Time) {}
-	}
-	if cfg.Exceeded == nil {
-		cfg.Exceeded = func() {}
-	}
-	if cfg.Refusal == nil {
-		cfg.Refusal = func() error { return nil }
-	}
-	if cfg.RoundTrip == nil {
-		cfg.RoundTrip = func(string) time.Duration { return 0 }
-	}
 	s := &Store{
 		Config: cfg, Servers: newRouter(cfg.ID, cfg.Datacenter, cfg.Pool),
 		accepted:  cache.New[[sha256.Size]byte, struct{}](maxAcceptedTokens, 0),
@@ -125,7 +120,7 @@ func New(cfg Config) *Store {
 		lists:     cache.New[responseKey, *response](maxResponses, maxListBytes).Join(cfg.Caches),
 		shared:    cache.New[string, *coalesce.Group[answer]](maxShared, 0),
 	}
-	s.Servers.probe, s.Servers.recovered = s.hasLeader, cfg.Recovered
+	s.Servers.probe = s.hasLeader
 	return s
 }
 
@@ -146,21 +141,26 @@ func (s *Store) holdTimeout() time.Duration {
 	return s.Hold
 }
 
-// scaled multiplies a timeout by [Config.TimeoutFactor].
-func (s *Store) scaled(timeout time.Duration) time.Duration {
-	if s.TimeoutFactor == nil {
-		return timeout
-	}
-	return timeout * time.Duration(s.TimeoutFactor())
+// Scale multiplies a timeout by [Timing.TimeoutFactor].
+func (s *Store) Scale(timeout time.Duration) time.Duration {
+	return timeout * time.Duration(s.Timing.TimeoutFactor())
 }
 
 // PreferredRoundTrip returns the round-trip time to the server that is tried first, or zero if that
 // time is unknown.
 func (s *Store) PreferredRoundTrip() time.Duration {
 	if servers := s.Servers.List(); len(servers) > 0 {
-		return s.RoundTrip(servers[0])
+		return s.Timing.RoundTrip(servers[0])
 	}
 	return 0
+}
+
+// Refusal returns the error of [Config.Witness], or nil on a server.
+func (s *Store) Refusal() error {
+	if s.Witness == nil {
+		return nil
+	}
+	return s.Witness.Err()
 }
 
 // errNoServer says that no server is known.

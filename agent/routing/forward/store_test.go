@@ -17,8 +17,30 @@ const testHold = 7 * time.Second
 
 // newStore returns the Store of an agent with the ID "c".
 func newStore(p Pool, hold time.Duration) *Store {
-	return New(Config{ID: "c", Datacenter: "dc1", Pool: p, Calls: deafCaller{}, Hold: hold, Now: time.Now})
+	return New(Config{
+		ID: "c", Datacenter: "dc1", Pool: p, Calls: deafCaller{}, Hold: hold, Now: time.Now,
+		Timing: quiet{}, Versions: quiet{}, Metrics: quiet{}, Incidents: quiet{},
+	})
 }
+
+// quiet is a small cluster of near servers, which can apply every command. It records nothing.
+type quiet struct{}
+
+func (quiet) TimeoutFactor() int             { return 1 }
+func (quiet) RoundTrip(string) time.Duration { return 0 }
+func (quiet) Admit([]byte) error             { return nil }
+func (quiet) Command(any, time.Time)         {}
+func (quiet) Count(string)                   {}
+func (quiet) RateLimited()                   {}
+
+// timing has a fixed timeout factor and round-trip time.
+type timing struct {
+	factor    int
+	roundTrip time.Duration
+}
+
+func (t timing) TimeoutFactor() int             { return t.factor }
+func (t timing) RoundTrip(string) time.Duration { return t.roundTrip }
 
 // twoServers is a pool of two servers that are alive.
 type twoServers struct{}
@@ -36,8 +58,9 @@ func (twoServers) Servers() []gossip.Member {
 
 func (twoServers) RTT(string) (time.Duration, bool) { return 0, false }
 
-func (twoServers) Leaving() bool       { return false }
-func (twoServers) Expects(string) bool { return false }
+func (twoServers) Leaving() bool         { return false }
+func (twoServers) Expects(string) bool   { return false }
+func (twoServers) FollowsRecovery() bool { return false }
 
 // deafCaller is a fake Caller whose servers never respond.
 type deafCaller struct{}

@@ -120,7 +120,7 @@ func (b *subscriber) stream(id string) (served bool, err error) {
 // returns when the stream should end.
 func (b *subscriber) sendRequests(ctx context.Context, id string, streamID [16]byte, accepted <-chan struct{}) error {
 	s := b.store
-	limit := func() time.Duration { return s.scaled(s.attemptTimeout(mvcc.ReadOptions{}, 0)) }
+	limit := func() time.Duration { return s.Scale(s.attemptTimeout(mvcc.ReadOptions{}, 0)) }
 	select {
 	case <-accepted:
 	case <-ctx.Done():
@@ -225,7 +225,7 @@ func (b *subscriber) receive(id string, events []subscription.Event, status mvcc
 	s := b.store
 	lagging := s.lags(status)
 	if lagging {
-		s.Servers.setLagging(id, s.scaled(minAvoidTime))
+		s.Servers.setLagging(id, s.Scale(minAvoidTime))
 	} else {
 		s.Servers.Served(id)
 	}

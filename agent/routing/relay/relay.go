@@ -32,7 +32,7 @@ const (
 	// busyBytes is how much the relay must transfer to or from a server during the failed probes
 	// for the transfer to count as their cause.
 	busyBytes = 16 << 10
-	// busyTimeout bounds a call of [Relay.CutOff], whose response waits behind that transfer.
+	// busyTimeout bounds a call of [Servers.CutOff], whose response waits behind that transfer.
 	busyTimeout = 4 * time.Second
 	// resetCheckInterval is how often the relay checks whether a server has reset a connection
 	// whose client is still receiving output.
@@ -46,26 +46,33 @@ const (
 // ErrNoServer reports that no server is alive and has a listener that the agent can reach.
 var ErrNoServer = errors.New("no live server has a reachable listener")
 
-// ErrNoTunnel is returned by [Relay.Tunnel] if the relay must connect to the server's listener.
+// ErrNoTunnel is returned by [Servers.Tunnel] if the relay must connect to the server's listener.
 var ErrNoTunnel = errors.New("the server port does not carry this connection")
 
 // Server is a server's node ID and the address of its listener.
 type Server struct{ ID, Addr string }
 
-// Relay relays the connections of one protocol.
-type Relay struct {
-	// Servers lists the live servers, best first.
-	Servers func() []Server
+// Servers are the servers to which a [Relay] can connect. [Cluster] implements it.
+type Servers interface {
+	// List returns the live servers, best first.
+	List() []Server
 	// Healthy reports whether a server responds and has a leader.
-	Healthy func(ctx context.Context, id string) bool
+	Healthy(ctx context.Context, id string) bool
 	// CutOff reports whether a server says that it has lost contact with the leader. It returns
 	// false if the server does not respond.
-	CutOff func(ctx context.Context, id string) bool
-	// Admit returns an error if the agent must not use a server's data. It may be nil.
-	Admit func(ctx context.Context, s Server) error
-	// Tunnel connects to a server's front end through its server port. timeout limits the opening of
-	// the connection. Tunnel may be nil, or return [ErrNoTunnel].
-	Tunnel func(ctx context.Context, id string, timeout time.Duration) (net.Conn, error)
+	CutOff(ctx context.Context, id string) bool
+	// Admit returns an error if the agent must not use a server's data.
+	Admit(ctx context.Context, s Server) error
+	// Tunnel connects to a server's front end through its server port, or returns [ErrNoTunnel].
+	// timeout limits the opening of the connection.
+	Tunnel(ctx context.Context, id string, timeout time.Duration) (net.Conn, error)
+	// Explain returns the error to report for a client whose last connection attempt failed with err.
+	Explain(err error) error
+}
+
+// Relay relays the connections of one protocol.
+type Relay struct {
+	Servers Servers
 	// Rejected is called for a client that could not be connected to any server.
 	Rejected func(client net.Addr, err error)
 
@@ -111,7 +118,7 @@ func (r *Relay) relay(ctx context.Context, client net.Conn) {
 	server, conn, err := r.connect(ctx)
 	if err != nil {
 		if ctx.Err() == nil {
-			r.Rejected(client.RemoteAddr(), err)
+			r.Rejected(client.RemoteAddr(), r.Servers.Explain(err))
 		}
 		return
 	}
@@ -134,7 +141,7 @@ func (r *Relay) relay(ctx context.Context, client net.Conn) {
 // connect dials the best healthy server. If no healthy server can be reached, it tries all live
 // servers, because status requests and serializable reads work without a leader.
 func (r *Relay) connect(ctx context.Context) (Server, net.Conn, error) {
-	servers, err := r.Servers(), ErrNoServer
+	servers, err := r.Servers.List(), ErrNoServer
 	for _, dial := range []func(context.Context, Server) (net.Conn, error){r.dialIfHealthy, r.dial} {
 		for _, s := range servers {
 			var conn net.Conn
@@ -165,15 +172,11 @@ func (r *Relay) dialIfHealthy(ctx context.Context, s Server) (net.Conn, error) {
 }
 
 func (r *Relay) dial(ctx context.Context, s Server) (net.Conn, error) {
-	if r.Admit != nil {
-		if err := r.Admit(ctx, s); err != nil {
-			return nil, err
-		}
+	if err := r.Servers.Admit(ctx, s); err != nil {
+		return nil, err
 	}
-	if r.Tunnel != nil {
-		if conn, err := r.Tunnel(ctx, s.ID, serverTimeout); !errors.Is(err, ErrNoTunnel) {
-			return conn, err
-		}
+	if conn, err := r.Servers.Tunnel(ctx, s.ID, serverTimeout); !errors.Is(err, ErrNoTunnel) {
+		return conn, err
 	}
 	dialer := net.Dialer{Timeout: serverTimeout, Control: tcpmss.Limit}
 	return dialer.DialContext(ctx, "tcp", s.Addr)
@@ -182,7 +185,7 @@ func (r *Relay) dial(ctx context.Context, s Server) (net.Conn, error) {
 func (r *Relay) healthy(ctx context.Context, s Server) bool {
 	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
 	defer cancel()
-	return r.Healthy(ctx, s.ID)
+	return r.Servers.Healthy(ctx, s.ID)
 }
 
 func (r *Relay) acquire(ctx context.Context, s Server) *upstream {
@@ -224,7 +227,7 @@ func (r *Relay) awaitFailure(ctx context.Context, s Server, relayed *atomic.Int6
 	better := func(other Server) bool { return other != s && r.healthy(ctx, other) }
 	var began time.Time // when the first of the consecutive failed probes began
 	var before int64    // the value of relayed at that time
-	for failures := 0; backoff.Sleep(ctx, checkInterval) && slices.Contains(r.Servers(), s); {
+	for failures := 0; backoff.Sleep(ctx, checkInterval) && slices.Contains(r.Servers.List(), s); {
 		if failures == 0 {
 			began, before = time.Now(), relayed.Load()
 		}
@@ -235,7 +238,7 @@ func (r *Relay) awaitFailure(ctx context.Context, s Server, relayed *atomic.Int6
 			// It is too early to decide.
 		case relayed.Load()-before >= busyBytes && !r.cutOff(ctx, s):
 			failures = 0
-		case slices.ContainsFunc(r.Servers(), better):
+		case slices.ContainsFunc(r.Servers.List(), better):
 			return
 		}
 	}
@@ -244,5 +247,5 @@ func (r *Relay) awaitFailure(ctx context.Context, s Server, relayed *atomic.Int6
 func (r *Relay) cutOff(ctx context.Context, s Server) bool {
 	ctx, cancel := context.WithTimeout(ctx, busyTimeout)
 	defer cancel()
-	return r.CutOff(ctx, s.ID)
+	return r.Servers.CutOff(ctx, s.ID)
 }

@@ -59,13 +59,15 @@ func TestRelayPrefersHealthyServer(t *testing.T) {
 	for healthy, want := range map[string]string{"a": "to a", "b": "to b", "unreachable": "to a", "outdated": "to a"} {
 		servers, l := []Server{{"unreachable", "127.0.0.1:0"}, echo(t, "outdated"), echo(t, "a"), echo(t, "b")}, listen(t)
 		r := Relay{
-			Servers: func() []Server { return servers },
-			Healthy: func(_ context.Context, id string) bool { return id == healthy },
-			Admit: func(_ context.Context, s Server) error {
-				if s.ID == "outdated" {
-					return ErrNoServer
-				}
-				return nil
+			Servers: fakeServers{
+				list:    servers,
+				healthy: func(_ context.Context, id string) bool { return id == healthy },
+				admit: func(_ context.Context, s Server) error {
+					if s.ID == "outdated" {
+						return ErrNoServer
+					}
+					return nil
+				},
 			},
 			Rejected: func(_ net.Addr, err error) { t.Error(err) },
 		}
@@ -99,8 +101,10 @@ func TestConnectionsLeaveFailedServer(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := Relay{
-				Servers:   func() []Server { return c.alive },
-				Healthy:   func(_ context.Context, id string) bool { return id == c.healthy },
+				Servers: fakeServers{
+					list:    c.alive,
+					healthy: func(_ context.Context, id string) bool { return id == c.healthy },
+				},
 				upstreams: map[Server]*upstream{},
 			}
 			u := r.acquire(t.Context(), a)
@@ -131,8 +135,10 @@ func (l acceptedConns) Accept() (net.Conn, error) {
 func TestEvictedClientFreesTheConnectionToAHungServer(t *testing.T) {
 	server, l := listen(t), acceptedConns{listen(t), make(chan net.Conn, 1)}
 	r := Relay{
-		Servers: func() []Server { return []Server{{"a", server.Addr().String()}} },
-		Healthy: func(context.Context, string) bool { return true },
+		Servers: fakeServers{
+			list:    []Server{{"a", server.Addr().String()}},
+			healthy: func(context.Context, string) bool { return true },
+		},
 	}
 	var running sync.WaitGroup
 	running.Go(func() { r.Serve(t.Context(), []net.Listener{l}) })
@@ -160,4 +166,27 @@ func TestEvictedClientFreesTheConnectionToAHungServer(t *testing.T) {
 			t.Fatal("the connection to the server is still open")
 		}
 	}
+}
+
+// fakeServers has no tunnels. It admits every server unless admit is set.
+type fakeServers struct {
+	list            []Server
+	healthy, cutOff func(ctx context.Context, id string) bool
+	admit           func(context.Context, Server) error
+}
+
+func (f fakeServers) List() []Server                              { return f.list }
+func (f fakeServers) Healthy(ctx context.Context, id string) bool { return f.healthy(ctx, id) }
+func (f fakeServers) CutOff(ctx context.Context, id string) bool  { return f.cutOff(ctx, id) }
+func (fakeServers) Explain(err error) error                       { return err }
+
+func (f fakeServers) Admit(ctx context.Context, s Server) error {
+	if f.admit == nil {
+		return nil
+	}
+	return f.admit(ctx, s)
+}
+
+func (fakeServers) Tunnel(context.Context, string, time.Duration) (net.Conn, error) {
+	return nil, ErrNoTunnel
 }

@@ -40,16 +40,18 @@ func TestSlowServer(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			probes := 0
 			r := Relay{
-				Servers: func() []Server { return []Server{a, b} },
-				Healthy: func(ctx context.Context, id string) bool {
-					if id == b.ID {
-						return backoff.Sleep(ctx, c.other)
-					}
-					takes := c.probes[probes%len(c.probes)]
-					probes++
-					return takes > 0 && backoff.Sleep(ctx, takes)
+				Servers: fakeServers{
+					list: []Server{a, b},
+					healthy: func(ctx context.Context, id string) bool {
+						if id == b.ID {
+							return backoff.Sleep(ctx, c.other)
+						}
+						takes := c.probes[probes%len(c.probes)]
+						probes++
+						return takes > 0 && backoff.Sleep(ctx, takes)
+					},
+					cutOff: func(context.Context, string) bool { return c.cutOff },
 				},
-				CutOff:    func(context.Context, string) bool { return c.cutOff },
 				upstreams: map[Server]*upstream{},
 			}
 			began, u := time.Now(), r.acquire(t.Context(), a)
@@ -87,8 +89,10 @@ func backlogged(t *testing.T) relayed {
 	backend, l := listen(t), listen(t)
 	s := Server{"a", backend.Addr().String()}
 	c := relayed{relay: &Relay{
-		Servers: func() []Server { return []Server{s} },
-		Healthy: func(context.Context, string) bool { return true },
+		Servers: fakeServers{
+			list:    []Server{s},
+			healthy: func(context.Context, string) bool { return true },
+		},
 	}}
 	var running sync.WaitGroup
 	running.Go(func() { c.relay.Serve(t.Context(), []net.Listener{l}) })

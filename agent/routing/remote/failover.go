@@ -32,7 +32,7 @@ func (g *Gateway) Failover(ctx context.Context, o mvcc.ReadOptions, q *prepared.
 	found = &prepared.Found{Service: q.Service.Service, TTL: q.TTL, Ignored: q.Service.IgnoreCheckIDs, Tags: q.Service.Tags}
 	others := slices.DeleteFunc(slices.Clone(g.config.Pool.Datacenters()), func(name string) bool { return name == g.config.Datacenter })
 	order := q.Service.Failover.Order(others)
-	if g.config.LocalToken(string(q.Token)) { // other datacenters would reject a local token
+	if g.config.State.IsLocalToken(string(q.Token)) { // other datacenters would reject a local token
 		found.Failovers = len(order)
 		return found, false
 	}

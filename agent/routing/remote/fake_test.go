@@ -52,9 +52,7 @@ func newFake(t *testing.T) (*fakeWAN, *Gateway) {
 		return &kv.Entry{Key: q.Options.Datacenter + q.Token}
 	}}
 	g := NewGateway(Config{
-		Datacenter: "dc1", Pool: w, Count: func(string) {}, Logger: slog.New(&w.reported),
-		Connect:    func(string, func(string) (string, error)) Client { return w },
-		LocalToken: func(secret string) bool { return secret == "local" },
+		Datacenter: "dc1", Pool: w, Connector: w, State: w, Metrics: w, Logger: slog.New(&w.reported),
 	})
 	t.Cleanup(func() { _ = g.Close() })
 	g.sync()
@@ -116,9 +114,12 @@ func (w *fakeWAN) Servers(datacenter string) []wan.Server {
 	return servers
 }
 
-func (*fakeWAN) Datacenters() []string                { return []string{"dc1", "dc2", "dc3"} }
-func (*fakeWAN) Subscribe() (<-chan struct{}, func()) { return nil, func() {} }
-func (*fakeWAN) Reachable(string) bool                { return true }
-func (*fakeWAN) Forget(string)                        {}
-func (*fakeWAN) Renew()                               {}
-func (*fakeWAN) Close() error                         { return nil }
+func (*fakeWAN) Datacenters() []string                 { return []string{"dc1", "dc2", "dc3"} }
+func (*fakeWAN) Subscribe() (<-chan struct{}, func())  { return nil, func() {} }
+func (*fakeWAN) Reachable(string) bool                 { return true }
+func (*fakeWAN) Forget(string)                         {}
+func (*fakeWAN) Renew()                                {}
+func (*fakeWAN) Close() error                          { return nil }
+func (*fakeWAN) Count(string)                          {}
+func (*fakeWAN) IsLocalToken(secret string) bool       { return secret == "local" }
+func (w *fakeWAN) Connect(string, rpc.Resolver) Client { return w }

@@ -28,20 +28,23 @@ type Client interface {
 	Close() error
 }
 
+// Connector creates the clients of a [Gateway].
+type Connector interface {
+	// Connect returns a new client for the servers of a datacenter. The client expects a certificate
+	// for server.<datacenter>.<domain>.
+	Connect(datacenter string, servers rpc.Resolver) Client
+}
+
 // Config configures a [Gateway].
 type Config struct {
 	// Datacenter is the name of this server's datacenter.
 	Datacenter string
 	Pool       Pool
-	// Connect returns a new client for a datacenter. resolve maps its node IDs to addresses. The
-	// client expects a certificate for server.<datacenter>.<domain>.
-	Connect func(datacenter string, resolve func(id string) (string, error)) Client
-	// LocalToken reports whether a secret belongs to a local ACL token, which is valid only in this
-	// datacenter.
-	LocalToken func(secret string) bool
-	// Count increments the named counter metric.
-	Count  func(metric string)
-	Logger *slog.Logger
+	Connector  Connector
+	// State recognizes the secrets of local ACL tokens, which are valid only in this datacenter.
+	State   interface{ IsLocalToken(secret string) bool }
+	Metrics interface{ Count(metric string) }
+	Logger  *slog.Logger
 }
 
 // Gateway holds a server's connections to other datacenters.
@@ -137,10 +140,10 @@ func (g *Gateway) do(ctx context.Context, r request, each func(rpc.Reply) error)
 	if d == nil {
 		return errNoPath
 	}
-	if g.config.LocalToken(r.options.Token) {
+	if g.config.State.IsLocalToken(r.options.Token) {
 		r.options.Token = "" // send the request as anonymous instead
 	}
-	g.config.Count("rpc.cross-dc")
+	g.config.Metrics.Count("rpc.cross-dc")
 	if r.kind != method.Read {
 		return d.do(ctx, r, each)
 	}

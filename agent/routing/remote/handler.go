@@ -15,8 +15,8 @@ type Handler struct {
 	Gateway *Gateway
 	// Local serves the requests for this datacenter.
 	Local rpc.Handler
-	// Ready reports whether this server has a leader and can serve reads.
-	Ready func() bool
+	// Replica reports whether this server has a leader and can serve reads.
+	Replica interface{ Serves() bool }
 }
 
 // Apply executes or forwards a command.
@@ -45,7 +45,7 @@ func (h *Handler) Query(ctx context.Context, q *rpc.QueryRequest, send func(rpc.
 	case call == method.Datacenters.Number && method.Authorize(q) == nil:
 		return method.SendJSON(send, h.Gateway.known(ctx))
 	case call == method.Probe.Number && method.Authorize(q) == nil:
-		return send(rpc.Reply{Meta: mvcc.Meta{KnownLeader: h.Ready()}})
+		return send(rpc.Reply{Meta: mvcc.Meta{KnownLeader: h.Replica.Serves()}})
 	}
 	return h.Local.Query(ctx, q, send)
 }

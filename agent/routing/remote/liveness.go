@@ -67,7 +67,7 @@ func (s *server) overdue() time.Duration { return 2*s.rtt + overdueMargin }
 
 func newDatacenter(name string, c *Config, tasks *sync.WaitGroup) *datacenter {
 	d := &datacenter{name: name, logger: c.Logger, tasks: tasks}
-	d.client = c.Connect(name, d.resolve)
+	d.client = c.Connector.Connect(name, d)
 	d.ctx, d.stop = context.WithCancelCause(context.Background())
 	d.up, d.setDown = context.WithCancelCause(d.ctx)
 	tasks.Go(func() {
@@ -104,7 +104,8 @@ func (d *datacenter) setServers(members []wan.Server) {
 	}
 }
 
-func (d *datacenter) resolve(id string) (string, error) {
+// Resolve implements [rpc.Resolver].
+func (d *datacenter) Resolve(id string) (string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, s := range d.servers {
@@ -129,7 +130,7 @@ func (d *datacenter) monitor(ctx context.Context, s *server) {
 	// Keep the connection for a while, so that a server that is leaving can finish the writes in
 	// progress.
 	backoff.Sleep(d.ctx, silentLimit)
-	if _, err := d.resolve(s.id); err != nil {
+	if _, err := d.Resolve(s.id); err != nil {
 		d.client.Forget(s.id)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/routing/forward"
+	"github.com/muster-sd/muster/agent/routing/forward/forwardtest"
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/catalog"
@@ -237,8 +238,9 @@ func (lanPool) Servers() []gossip.Member {
 	return []gossip.Member{{ID: "dc1-a", Status: gossip.Alive, Tags: tags}, {ID: "dc1-b", Status: gossip.Alive, Tags: tags}}
 }
 
-func (lanPool) Leaving() bool       { return false }
-func (lanPool) Expects(string) bool { return false }
+func (lanPool) Leaving() bool         { return false }
+func (lanPool) Expects(string) bool   { return false }
+func (lanPool) FollowsRecovery() bool { return false }
 
 func TestRelay(t *testing.T) {
 	for name, tt := range map[string]struct {
@@ -256,7 +258,7 @@ func TestRelay(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w, _ := newFake(t)
-			local := forward.New(forward.Config{Datacenter: "dc1", Pool: lanPool{}, Calls: w})
+			local := forwardtest.New(forward.Config{Datacenter: "dc1", Pool: lanPool{}, Calls: w})
 			first := local.Servers.List()[0]
 			w.set(first, tt.first)
 			w.set("dc1", tt.other)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/auth/tokens"
 	"github.com/muster-sd/muster/agent/routing/forward"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/transport/method"
@@ -22,9 +23,9 @@ import (
 // Errors have the code [mvcc.NoPath] if the datacenter is unknown, [mvcc.Unreachable] if it is
 // down, and [mvcc.Timeout] if the outcome of a write is unknown.
 type Router struct {
-	// Admit returns an error for an ACL token that must not be sent to another datacenter. It may
-	// be nil.
-	Admit func(token string) error
+	// Tokens holds the agent's recovery token, which must not be sent to another datacenter. It is nil
+	// if ACLs are disabled.
+	Tokens *tokens.Tokens
 
 	next hop
 
@@ -124,10 +125,8 @@ func (r *Router) send(ctx context.Context, req request, each func(rpc.Reply) err
 	if r == nil {
 		return errNoPath
 	}
-	if r.Admit != nil {
-		if err := r.Admit(req.options.Token); err != nil {
-			return err
-		}
+	if err := r.Tokens.RejectRecovery(req.options.Token); err != nil {
+		return err
 	}
 	return r.next.do(ctx, req, each)
 }

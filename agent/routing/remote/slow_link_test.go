@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/routing/forward"
+	"github.com/muster-sd/muster/agent/routing/forward/forwardtest"
 	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/kv"
@@ -55,7 +56,7 @@ func TestClientAgentWaitsForItsRelayingServer(t *testing.T) {
 			backoff.Sleep(ctx, transferTime)
 			return &kv.Entry{}
 		}
-		if err := send(t.Context(), Through(forward.New(forward.Config{Datacenter: "dc1", Pool: lanPool{}, Calls: w})), read); err != nil {
+		if err := send(t.Context(), Through(forwardtest.New(forward.Config{Datacenter: "dc1", Pool: lanPool{}, Calls: w})), read); err != nil {
 			t.Error(err)
 		}
 	})

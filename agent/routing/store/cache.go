@@ -23,13 +23,13 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 	}
 	// Leave the special cases to Read: a query for another datacenter, the agent's recovery token,
 	// and a server that lags or whose disk has failed, which asks another server.
-	if s.isRemote(o.Datacenter) || s.detour.outdated() || s.rejectRecovery(o.Token) != nil {
+	if s.isRemote(o.Datacenter) || s.detour.outdated() || s.config.Tokens.RejectRecovery(o.Token) != nil {
 		return nil, meta, false
 	}
 	began := time.Now()
 	value, meta, ok = s.config.Replica.TryRead(o, q)
 	if metric := telemetry.OfQuery(q); ok && metric != "" {
-		s.config.Took(metric, began)
+		s.config.Metrics.Took(metric, began)
 	}
 	return value, meta, ok
 }

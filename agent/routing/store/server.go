@@ -49,7 +49,7 @@ func (s *Store) Limited() bool { return s.config.Replica.Limited() }
 
 // Authorize returns an error if token may not run q. It does not evaluate the query.
 func (s *Store) Authorize(token string, q any) error {
-	if err := s.rejectRecovery(token); err != nil {
+	if err := s.config.Tokens.RejectRecovery(token); err != nil {
 		return err
 	}
 	_, err := s.config.Replica.Enforcer.Read(s.Latest(), token, q)
@@ -59,7 +59,7 @@ func (s *Store) Authorize(token string, q any) error {
 // Resolve returns the permissions of a token, or nil if ACLs are disabled. It returns a different
 // pointer whenever the permissions have changed.
 func (s *Store) Resolve(token string) (*acl.Authorizer, error) {
-	if err := s.rejectRecovery(token); err != nil || s.config.Enforcer == nil {
+	if err := s.config.Tokens.RejectRecovery(token); err != nil || s.config.Enforcer == nil {
 		return nil, err
 	}
 	return s.config.Enforcer.Authorizer(s.Latest(), token)
@@ -68,7 +68,7 @@ func (s *Store) Resolve(token string) (*acl.Authorizer, error) {
 // Znodes returns the znode permissions of a token. ACLs must be enabled. Unless wait is set, it fails
 // with [mvcc.NotReady] instead of waiting for the primary datacenter.
 func (s *Store) Znodes(token string, wait bool) (enforce.Znodes, error) {
-	if err := s.rejectRecovery(token); err != nil {
+	if err := s.config.Tokens.RejectRecovery(token); err != nil {
 		return enforce.Znodes{}, err
 	}
 	if wait {

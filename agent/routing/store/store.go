@@ -5,7 +5,6 @@ package store
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/agent/auth/access"
@@ -28,7 +27,7 @@ type Config struct {
 	// Replica serves requests on a server. If it is nil, Forward sends them to the servers.
 	Replica *replica.Store
 	Forward *forward.Store
-	// Remote serves requests for other datacenters. It may be nil.
+	// Remote serves requests for other datacenters.
 	Remote *remote.Router
 
 	// Tokens holds the agent's own tokens. It is nil if ACLs are disabled.
@@ -38,14 +37,14 @@ type Config struct {
 	// Down configures how a client agent resolves tokens while it cannot reach any server.
 	Down access.Down
 
-	// Took records the duration of a query under a metric name.
-	Took func(metric string, began time.Time)
+	// Metrics records the durations of queries.
+	Metrics interface {
+		Took(metric string, began time.Time)
+	}
 	// CacheCounts receives the metrics of a client agent's caches.
 	CacheCounts *clientcache.Counts
 	// Cache configures the discovery cache of a client agent.
 	Cache clientcache.Config
-	// Now returns the wall-clock time.
-	Now func() time.Time
 }
 
 // backend is implemented by [replica.Store] and [forward.Store]. Both enforce their rate
@@ -69,9 +68,7 @@ type Store struct {
 // New returns a Store. Its caches are refreshed until ctx is done.
 func New(ctx context.Context, c Config) *Store {
 	s := &Store{config: c}
-	if c.Remote != nil {
-		c.Remote.Admit = s.rejectRecovery
-	}
+	c.Remote.Tokens = c.Tokens
 	if c.Replica != nil {
 		s.detour = &detour{Store: c.Replica, life: ctx, others: c.Forward, acls: c.Tokens != nil}
 		s.backend, s.cached, s.discovery = s.detour, s, forward.Settled{From: s, Servers: c.Forward}
@@ -83,12 +80,12 @@ func New(ctx context.Context, c Config) *Store {
 	c.Forward.Subscribe(ctx)
 	servers := forward.WhileReachable{From: uncached{s}, Servers: c.Forward}
 	if c.Tokens != nil {
-		c.Cache.OwnTokens = func() []string { return slices.Compact([]string{c.Tokens.DNS(), c.Tokens.Agent()}) }
+		c.Cache.Tokens = c.Tokens
 	}
 	s.cache = clientcache.New(ctx, servers, c.Forward.AsSubscribed(), c.CacheCounts, c.Cache)
 	s.backend, s.cached, s.discovery = c.Forward, s.cache, through{s.cache, servers}
 	if c.Tokens != nil {
-		s.access = access.Client(c.Cache.Caches, c.Node, c.Tokens.Recovery, s, s.cache, c.Down, c.Now)
+		s.access = access.Client(c.Cache.Caches, c.Node, c.Tokens.Recovery, s, s.cache, c.Forward, c.Down, c.Cache.Now)
 	}
 	return s
 }
@@ -103,14 +100,14 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 }
 
 func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if err := s.rejectRecovery(o.Token); err != nil {
+	if err := s.config.Tokens.RejectRecovery(o.Token); err != nil {
 		return nil, mvcc.Meta{}, err
 	}
 	if s.isRemote(o.Datacenter) {
 		return s.config.Remote.Read(ctx, o, q)
 	}
 	if metric := telemetry.OfQuery(q); metric != "" && o.Index == 0 {
-		defer s.config.Took(metric, time.Now())
+		defer s.config.Metrics.Took(metric, time.Now())
 	}
 	return s.backend.Read(ctx, o, q)
 }
@@ -118,7 +115,7 @@ func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 // Apply executes a command at most once. The result has the Raft index of its log entry, and
 // [state.Payload] returns the typed result of a command that declares one.
 func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
-	if err := s.rejectRecovery(o.Token); err != nil {
+	if err := s.config.Tokens.RejectRecovery(o.Token); err != nil {
 		return state.Result{}, err
 	}
 	if s.isRemote(o.Datacenter) {
@@ -132,7 +129,7 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 }
 
 func (s *Store) isRemote(datacenter string) bool {
-	return s.config.Remote != nil && mvcc.IsRemote(datacenter, s.config.Forward.Datacenter)
+	return mvcc.IsRemote(datacenter, s.config.Forward.Datacenter)
 }
 
 // Cached returns a reader that serves stale reads from local memory, even while no server is
@@ -158,16 +155,4 @@ func (s *Store) AuthorizeRemote(ctx context.Context, token string, resource acl.
 		return err
 	}
 	return caller.Check(resource, name, want)
-}
-
-// rejectRecovery returns a denial if token is the agent's recovery token. That token is valid only
-// for local endpoints, and must never be sent to other agents.
-func (s *Store) rejectRecovery(token string) error {
-	if s.config.Tokens == nil {
-		return nil
-	}
-	if secret := s.config.Tokens.Recovery(); secret != "" && acl.Secret(secret).Equal(acl.Secret(token)) {
-		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: the recovery token is valid only for this agent's local endpoints"}
-	}
-	return nil
 }

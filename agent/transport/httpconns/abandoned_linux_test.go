@@ -4,12 +4,13 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/transport/listen"
 )
 
 // TestWriteThatWasAbandonedInTheBacklog sends requests to a socket that no process serves yet, as
@@ -19,7 +20,6 @@ func TestWriteThatWasAbandonedInTheBacklog(t *testing.T) {
 		net.Conn
 		CloseWrite() error
 	}
-	free := func(netip.Addr) (func(), error) { return func() {}, nil }
 	// The kernel records when a client sends its request and when it closes, so the clients must
 	// really pause. Longer pauses would give the same results.
 	givesUp := func(c socket) { time.Sleep(2 * halfCloseWindow); c.Close() }
@@ -57,7 +57,7 @@ func TestWriteThatWasAbandonedInTheBacklog(t *testing.T) {
 			c.client(client.(socket))
 
 			var executed atomic.Bool
-			server, pool := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { executed.Store(true) })}, New(Config{Charge: free})
+			server, pool := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { executed.Store(true) })}, New(Config{Files: listen.NewFileBudget(0), Memory: free})
 			pool.Manage(server, classify, nil)
 			closed, hook := make(chan struct{}), server.ConnState
 			server.ConnState = func(conn net.Conn, state http.ConnState) {
@@ -92,7 +92,7 @@ func TestPipelinedWriteIsNotAbandoned(t *testing.T) {
 			time.Sleep(halfCloseGrace + halfCloseWindow) // sets the kernel's timestamps
 		}
 	})}
-	pool := New(Config{Charge: func(netip.Addr) (func(), error) { return func() {}, nil }})
+	pool := New(Config{Files: listen.NewFileBudget(0), Memory: free})
 	pool.Manage(server, classify, nil)
 	_, _ = io.WriteString(client, "PUT /first HTTP/1.1\r\nHost: a\r\n\r\nPUT /second HTTP/1.1\r\nHost: a\r\n\r\n")
 	go server.Serve(pool.Listen(l))

@@ -31,9 +31,9 @@ func (p *Pool) chargeHeader(c *conn) error {
 	if c.closed {
 		return nil // the following read fails anyway
 	}
-	release, err := p.config.Charge(c.client)
+	release, err := p.config.Memory.TakeConnection("HTTP", c.client)
 	if err != nil {
-		p.last = listen.Refusal{At: time.Now(), Client: c.client, Err: err}
+		p.last = listen.RefusedConn{At: time.Now(), Client: c.client, Err: err}
 		return err
 	}
 	c.headerCharges = append(c.headerCharges, release)

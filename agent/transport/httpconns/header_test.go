@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/agent/transport/listen"
 )
 
 func TestLargeHeadersAreCharged(t *testing.T) {
@@ -29,13 +31,13 @@ func TestLargeHeadersAreCharged(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := &rig{t: t, conns: make(chan net.Conn)}
-			pool := New(Config{Charge: func(netip.Addr) (func(), error) {
+			pool := New(Config{Files: listen.NewFileBudget(0), Memory: charging(func(netip.Addr) (func(), error) {
 				if r.charged.Load() == memory {
 					return nil, errors.New("no memory")
 				}
 				r.charged.Add(1)
 				return func() { r.charged.Add(-1) }, nil
-			}})
+			})})
 			server := &http.Server{Handler: r}
 			pool.Manage(server, classify, nil)
 			go server.Serve(pool.Listen(r))

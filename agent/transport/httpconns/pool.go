@@ -25,12 +25,14 @@ import (
 type Config struct {
 	// FileLimit is the process's limit of open files, or zero.
 	FileLimit uint64
-	// Files is the budget that the connections with a slot share with the agent's other ports. It
-	// may be nil. The reserve does not count against the budget, so that health reports arrive even
-	// if other ports have used up the budget.
+	// Files is the budget that the connections with a slot share with the agent's other ports. The
+	// reserve does not count against the budget, so that health reports arrive even if other ports
+	// have used up the budget.
 	Files *listen.FileBudget
-	// Charge counts a connection against the memory limit, until the returned function is called.
-	Charge func(client netip.Addr) (release func(), err error)
+	// Memory counts a connection against the memory limit, until the returned function is called.
+	Memory interface {
+		TakeConnection(protocol string, client netip.Addr) (release func(), err error)
+	}
 }
 
 // port describes the pool's connections to [Config.Files].
@@ -50,7 +52,7 @@ type Pool struct {
 	ordinary  fair.Tree[*conn] // connections with a slot that watch no lock
 	reserve   fair.Tree[*conn]
 	vacated   chan struct{} // receives when a connection leaves the reserve
-	last      listen.Refusal
+	last      listen.RefusedConn
 }
 
 // New returns a Pool without a limit per client.
@@ -58,9 +60,6 @@ func New(c Config) *Pool {
 	files := math.MaxInt32
 	if c.FileLimit > 0 {
 		files = int(min(c.FileLimit, math.MaxInt32))
-	}
-	if c.Files == nil {
-		c.Files = listen.NewFileBudget(0)
 	}
 	return &Pool{
 		config: c, maxSlots: files - min(files/2, maxOtherFiles), maxReserve: min(maxReserve, max(files/reserveShare, 1)),
@@ -78,7 +77,7 @@ func (p *Pool) SetLimit(perClient int) {
 
 // LastRefusal describes the last connection that a limit kept from being served, or that had to
 // give way to another connection while in use.
-func (p *Pool) LastRefusal() listen.Refusal {
+func (p *Pool) LastRefusal() listen.RefusedConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.last
@@ -136,7 +135,7 @@ func (p *Pool) takeFreeSlot(c *conn) (full fair.Caller, err error) {
 	if limit := max(p.maxSlots, p.perClient); p.slots.Count(fair.Caller{}) >= limit {
 		return full, fmt.Errorf("too many HTTP connections: a limit of %d open files allows %d; use another agent, or raise that limit", p.config.FileLimit, limit)
 	}
-	release, err := p.config.Charge(c.client)
+	release, err := p.config.Memory.TakeConnection("HTTP", c.client)
 	if err != nil {
 		return full, err
 	}
@@ -172,7 +171,7 @@ func (p *Pool) takeSlot(c *conn, displace bool) error {
 		other = p.displacedBy(c, full)
 	}
 	if other == nil {
-		p.last = listen.Refusal{At: time.Now(), Client: c.client, Err: err}
+		p.last = listen.RefusedConn{At: time.Now(), Client: c.client, Err: err}
 		return err
 	}
 	p.place(c, p.displace(other, err))
@@ -182,7 +181,7 @@ func (p *Pool) takeSlot(c *conn, displace bool) error {
 // displace moves c from its slot to the reserve, where c can finish its response, and ends the
 // blocking queries and streams on c. It returns the slot's release function, like [Pool.vacate].
 func (p *Pool) displace(c *conn, reason error) (release func()) {
-	p.last = listen.Refusal{At: time.Now(), Client: c.client, Err: reason}
+	p.last = listen.RefusedConn{At: time.Now(), Client: c.client, Err: reason}
 	release = p.vacate(c)
 	p.place(c, nil)
 	for end := range c.waits {

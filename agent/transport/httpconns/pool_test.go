@@ -76,13 +76,13 @@ func withEachLimit(t *testing.T, test func(*testing.T, *rig)) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := &rig{t: t, conns: make(chan net.Conn)}
-				pool := New(Config{FileLimit: uint64(c.files), Charge: func(netip.Addr) (func(), error) {
+				pool := New(Config{FileLimit: uint64(c.files), Files: listen.NewFileBudget(0), Memory: charging(func(netip.Addr) (func(), error) {
 					if r.charged.Load() == int64(c.memory) {
 						return nil, errors.New("no memory")
 					}
 					r.charged.Add(1)
 					return func() { r.charged.Add(-1) }, nil
-				}})
+				})})
 				pool.SetLimit(c.perClient)
 				server := &http.Server{Handler: r}
 				pool.Manage(server, classify, func(_ context.Context, token string) bool { return !strings.HasPrefix(token, "invented") })
@@ -255,7 +255,7 @@ func TestLeakEndsNoLock(t *testing.T) {
 
 // With HTTP/2, a connection counts as watching a lock even while other requests share it.
 func TestLockWatchProtectsItsConnection(t *testing.T) {
-	pool := New(Config{Charge: func(netip.Addr) (func(), error) { return func() {}, nil }})
+	pool := New(Config{Files: listen.NewFileBudget(0), Memory: free})
 	h, c := &handler{Pool: pool}, &conn{pool: pool}
 	c.caller = c.callerOf(fair.Short, "")
 	pool.tryEnter(c)
@@ -277,10 +277,10 @@ func TestLockWatchProtectsItsConnection(t *testing.T) {
 func withOtherPort(t *testing.T, test func(r *rig, connect func(count int) int)) {
 	synctest.Test(t, func(t *testing.T) {
 		r, files := &rig{t: t, conns: make(chan net.Conn)}, listen.NewFileBudget(64)
-		pool := New(Config{FileLimit: 64, Files: files, Charge: func(netip.Addr) (func(), error) {
+		pool := New(Config{FileLimit: 64, Files: files, Memory: charging(func(netip.Addr) (func(), error) {
 			r.charged.Add(1)
 			return func() { r.charged.Add(-1) }, nil
-		}})
+		})})
 		server := &http.Server{Handler: r}
 		pool.Manage(server, classify, nil)
 		go server.Serve(pool.Listen(r))
@@ -362,7 +362,7 @@ func TestEvictedConnectionsDoNotOverfillTheReserve(t *testing.T) {
 
 // The budget reports an eviction on another goroutine, so the connection may have closed by then.
 func TestLateEvictionClosesNoOtherConnection(t *testing.T) {
-	pool := New(Config{Charge: func(netip.Addr) (func(), error) { return func() {}, nil }})
+	pool := New(Config{Files: listen.NewFileBudget(0), Memory: free})
 	evicted, other := &conn{pool: pool}, &conn{pool: pool}
 	for _, c := range []*conn{evicted, other} {
 		c.caller = c.callerOf(fair.Short, "")
@@ -380,7 +380,7 @@ func TestAcceptWaitsUntilEvictedConnectionsAreClosed(t *testing.T) {
 		for range 3 {
 			files.Add(listen.Port{Name: "etcd"}, netip.MustParseAddr("192.0.2.2"), func(error) { <-closing })
 		}
-		pool := New(Config{Files: files, Charge: func(netip.Addr) (func(), error) { return func() {}, nil }})
+		pool := New(Config{Files: files, Memory: free})
 		r.conns <- proxied{}
 		var accepted atomic.Bool
 		go func() {
@@ -396,3 +396,11 @@ func TestAcceptWaitsUntilEvictedConnectionsAreClosed(t *testing.T) {
 		}
 	})
 }
+
+// charging is a memory quota that calls the function for each connection.
+type charging func(netip.Addr) (func(), error)
+
+func (c charging) TakeConnection(_ string, client netip.Addr) (func(), error) { return c(client) }
+
+// free is a memory quota without a limit.
+var free = charging(func(netip.Addr) (func(), error) { return func() {}, nil })

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/netip"
 	"testing"
 	"time"
 
@@ -24,11 +23,11 @@ func TestHTTPS(t *testing.T) {
 		t.Fatal(err)
 	}
 	config := &tls.Config{Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2"}}
-	pool := New(Config{Charge: func(netip.Addr) (func(), error) { return func() {}, nil }})
+	pool := New(Config{Files: listen.NewFileBudget(0), Memory: free})
 	var sockets listen.Sockets
 	defer sockets.Close()
 	if err := sockets.Open(listen.Config{
-		HTTPS: []string{"127.0.0.1:0"}, HTTPLimiter: pool,
+		HTTPS: []string{"127.0.0.1:0"}, HTTPLimiter: pool, Files: listen.NewFileBudget(0),
 		TLS: listen.TLS{Config: func() *tls.Config { return config }, Timeout: time.Hour, Logger: slog.New(slog.DiscardHandler)},
 	}); err != nil {
 		t.Fatal(err)

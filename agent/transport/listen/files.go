@@ -105,9 +105,6 @@ func (b *FileBudget) AwaitEvictions() {
 
 // countDNS returns a listener whose connections count against [Config.Files] under the given name.
 func countDNS(l net.Listener, name string, c Config) net.Listener {
-	if c.Files == nil {
-		return l
-	}
 	warnings := rate.Sometimes{Interval: refusalLogInterval}
 	rejected := func(client net.Addr, reason error) {
 		warnings.Do(func() {

@@ -146,7 +146,7 @@ func TestDNSConnectionsCountAgainstTheFileBudget(t *testing.T) {
 		c := Config{Files: NewFileBudget(4), Logger: logger}
 		plain, secured := &memorySocket{conns: make(chan net.Conn)}, &memorySocket{conns: make(chan net.Conn)}
 		s := Sockets{DNSStreams: []net.Listener{plain}}
-		if err := s.Open(c); err != nil {
+		if err := s.open(c); err != nil {
 			t.Fatal(err)
 		}
 		defer s.Close()

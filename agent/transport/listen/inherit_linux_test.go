@@ -73,10 +73,10 @@ func TestInheritedSockets(t *testing.T) {
 			var log strings.Builder
 			var s Sockets
 			defer s.Close()
-			if err := s.Open(Config{HTTP: []string{c.wants + ":" + port}, Inherited: in, Logger: slog.New(slog.NewTextHandler(&log, nil))}); err != nil {
+			if err := s.open(Config{HTTP: []string{c.wants + ":" + port}, Inherited: in, Logger: slog.New(slog.NewTextHandler(&log, nil))}); err != nil {
 				t.Fatal(err)
 			}
-			if adopted := inode(t, s.limits[0].Listener.(syscall.Conn)) == before; adopted != c.adopted {
+			if adopted := inode(t, s.HTTP[0].(syscall.Conn)) == before; adopted != c.adopted {
 				t.Errorf("adopted: %t, want %t", adopted, c.adopted)
 			}
 			if lasting := len(s.Lasting()) == 1; lasting != c.lasting {
@@ -93,7 +93,7 @@ func TestInheritedSockets(t *testing.T) {
 // server port can take over an address that one of them had.
 func TestWhichSocketsLast(t *testing.T) {
 	var previous Sockets
-	if err := previous.Open(Config{DNS: []string{"127.0.0.1:0"}}); err != nil {
+	if err := previous.open(Config{DNS: []string{"127.0.0.1:0"}}); err != nil {
 		t.Fatal(err)
 	}
 	dns := previous.DNSStreams[0].Addr().String()
@@ -111,7 +111,7 @@ func TestWhichSocketsLast(t *testing.T) {
 	}
 	var s Sockets
 	defer s.Close()
-	if err := s.Open(c); err != nil {
+	if err := s.open(c); err != nil {
 		t.Fatal(err)
 	}
 	if lasting := s.Lasting(); len(lasting) != 2 || inode(t, lasting[0]) != before {
@@ -152,7 +152,7 @@ func TestUnixSocketOfASocketUnit(t *testing.T) {
 		t.Fatal(err)
 	}
 	var s Sockets
-	err = s.Open(Config{HTTP: []string{"unix://" + path}, Inherited: Inherit(nil, []*os.File{file}), Logger: slog.New(slog.DiscardHandler)})
+	err = s.open(Config{HTTP: []string{"unix://" + path}, Inherited: Inherit(nil, []*os.File{file}), Logger: slog.New(slog.DiscardHandler)})
 	if err = errors.Join(err, s.Close()); err != nil {
 		t.Fatal(err)
 	}

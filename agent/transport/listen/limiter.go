@@ -10,7 +10,7 @@ type Limiter interface {
 	SetLimit(perClient int)
 	// LastRefusal describes the most recently refused connection, or returns the zero value if
 	// there was none.
-	LastRefusal() Refusal
+	LastRefusal() RefusedConn
 }
 
 // limitBy passes the HTTP and HTTPS listeners through [Config.HTTPLimiter].
@@ -22,22 +22,5 @@ func (s *Sockets) limitBy(c Config) {
 	}
 	for i, l := range s.HTTPS {
 		s.HTTPS[i] = secure(s.limiter.Listen(l), c.TLS)
-	}
-}
-
-// limitEach wraps each HTTP and HTTPS listener so that it enforces the per-client connection limit
-// by itself. It is used if there is no [Config.HTTPLimiter].
-func (s *Sockets) limitEach(c Config) {
-	for i, l := range s.HTTP {
-		limited := limitPerClient(l, c.HTTPConnsPerClient)
-		limited.admit = c.AdmitHTTP
-		s.HTTP[i], s.limits = limited, append(s.limits, limited)
-	}
-	for i, l := range s.HTTPS {
-		limited := limitPerClient(l, c.HTTPConnsPerClient)
-		limited.admit = c.AdmitHTTP
-		secured := secure(limited, c.TLS)
-		limited.secure = func(conn net.Conn) (net.Conn, error) { return secured.handshake(conn) }
-		s.HTTPS[i], s.limits = secured, append(s.limits, limited)
 	}
 }

@@ -15,18 +15,12 @@ const (
 	// socketProbe is the timeout for connecting to an existing Unix socket, to find out whether a
 	// process still listens on it. A local connection normally succeeds at once.
 	socketProbe = time.Second
-	// refusalPause is how long the listener waits for the request of a client that exceeds its
-	// connection limit, before it sends the 429 response anyway.
-	refusalPause = 200 * time.Millisecond
 	// refusalLimit is how long a refused client has to read the error before its connection is
 	// closed.
 	refusalLimit = time.Second
 	// refusalBytes is the maximum number of bytes that are read and discarded from a refused
 	// connection.
 	refusalBytes = 64 << 10
-	// maxRefusals is the maximum number of connections that are being sent a 429 response at once.
-	// Further refused connections are closed without a response.
-	maxRefusals = 64
 	// maxClientHandshakes is the maximum number of concurrent TLS handshakes of one client address
 	// on one listener. Further connections of that address wait. They are not refused, because the
 	// address may be a proxy with many healthy clients.

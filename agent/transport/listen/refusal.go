@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Refusal describes a connection that was refused because it exceeded a limit.
-type Refusal struct {
+// RefusedConn describes a connection that was refused because it exceeded a limit.
+type RefusedConn struct {
 	At     time.Time
 	Client netip.Addr
 	Err    error
@@ -14,16 +14,9 @@ type Refusal struct {
 
 // LastHTTPRefusal describes the connection that the HTTP or HTTPS listeners refused most recently.
 // It returns the zero value if there was none.
-func (s *Sockets) LastHTTPRefusal() (last Refusal) {
-	if s.limiter != nil {
-		return s.limiter.LastRefusal()
+func (s *Sockets) LastHTTPRefusal() (last RefusedConn) {
+	if s.limiter == nil {
+		return last
 	}
-	for _, l := range s.limits {
-		l.mu.Lock()
-		if l.last.At.After(last.At) {
-			last = l.last
-		}
-		l.mu.Unlock()
-	}
-	return last
+	return s.limiter.LastRefusal()
 }

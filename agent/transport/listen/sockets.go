@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,9 +31,8 @@ type Sockets struct {
 	// [Protocol.Name]. [Sockets.OpenProtocol] uses them instead of the configured addresses.
 	Protocols map[string]net.Listener
 
-	limiter   Limiter            // may be nil
-	limits    []*limitedListener // HTTP and HTTPS listeners, if limiter is nil
-	protocols []net.Listener     // see [Sockets.OpenProtocol]
+	limiter   Limiter        // nil before [Sockets.Open]
+	protocols []net.Listener // see [Sockets.OpenProtocol]
 	inherited *Inherited
 	lasting   []syscall.Conn
 }
@@ -51,11 +49,7 @@ type Config struct {
 	// HTTPConnsPerClient is the maximum number of connections from one client address to each HTTP
 	// or HTTPS socket. Zero or less means unlimited.
 	HTTPConnsPerClient int
-	// AdmitHTTP, if it is not nil, is called for each TCP connection within HTTPConnsPerClient, and
-	// can refuse it by returning an error. done is called when the connection is closed.
-	AdmitHTTP func(client netip.Addr) (done func(), err error)
-	// HTTPLimiter, if it is not nil, enforces HTTPConnsPerClient instead of the individual
-	// listeners. AdmitHTTP is then not used.
+	// HTTPLimiter enforces HTTPConnsPerClient.
 	HTTPLimiter Limiter
 	// Unix sets the owner and the file mode of Unix sockets.
 	Unix Owner
@@ -67,7 +61,7 @@ type Config struct {
 	// FileLimit is the process's limit of open files, or zero if that is unknown. A low limit
 	// reduces the number of connections for DNS over TLS.
 	FileLimit uint64
-	// Files, if it is not nil, limits the connections for DNS over TCP and over TLS.
+	// Files limits the connections for DNS over TCP and over TLS.
 	Files *FileBudget
 	// Inherited holds sockets from the service manager, which are used instead of binding the same
 	// addresses again. It may be nil.
@@ -119,11 +113,7 @@ func (s *Sockets) Open(c Config) error {
 	// The listeners are about to be wrapped in place. Clone the slices, which may belong to the
 	// caller.
 	s.HTTP, s.HTTPS = slices.Clone(s.HTTP), slices.Clone(s.HTTPS)
-	if c.HTTPLimiter != nil {
-		s.limitBy(c)
-	} else {
-		s.limitEach(c)
-	}
+	s.limitBy(c)
 	if s.DNSPackets == nil {
 		for _, address := range c.DNS {
 			if err := s.openDNS(address); err != nil {
@@ -166,9 +156,6 @@ func (s *Sockets) ServerPort() int {
 func (s *Sockets) SetHTTPConnsPerClient(limit int) {
 	if s.limiter != nil {
 		s.limiter.SetLimit(limit)
-	}
-	for _, l := range s.limits {
-		l.setLimit(limit)
 	}
 }
 

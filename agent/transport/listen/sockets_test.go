@@ -135,7 +135,7 @@ func TestErrorsNameTheSettingOfAPortInUse(t *testing.T) {
 		"ports.dns":    {DNS: []string{"127.0.0.1:0", address}},
 	} {
 		var s Sockets
-		if err := s.Open(c); err == nil || !strings.Contains(err.Error(), setting) || !strings.Contains(err.Error(), address) {
+		if err := s.open(c); err == nil || !strings.Contains(err.Error(), setting) || !strings.Contains(err.Error(), address) {
 			t.Errorf("%s: %v", setting, err)
 		}
 		if err := s.Close(); err != nil {
@@ -151,7 +151,7 @@ func TestErrorsNameTheSettingOfAPortInUse(t *testing.T) {
 
 func TestDNSGetsOnePortForBothKinds(t *testing.T) {
 	var s Sockets
-	if err := s.Open(Config{DNS: []string{"127.0.0.1:0"}}); err != nil {
+	if err := s.open(Config{DNS: []string{"127.0.0.1:0"}}); err != nil {
 		t.Fatal(err)
 	}
 	if packets, streams := s.DNSPackets[0].LocalAddr().String(), s.DNSStreams[0].Addr().String(); packets != streams {
@@ -167,7 +167,7 @@ func TestDNSGetsOnePortForBothKinds(t *testing.T) {
 func TestSocketsThatWereHandedInAreUsed(t *testing.T) {
 	given := Sockets{HTTP: []net.Listener{listenLocal(t)}, Server: listenLocal(t)}
 	s := given
-	if err := s.Open(Config{Server: "127.0.0.1:0", HTTP: []string{"127.0.0.1:0"}, HTTPConnsPerClient: 1}); err != nil {
+	if err := s.open(Config{Server: "127.0.0.1:0", HTTP: []string{"127.0.0.1:0"}, HTTPConnsPerClient: 1}); err != nil {
 		t.Fatal(err)
 	}
 	if len(s.HTTP) != 1 || s.HTTP[0].Addr() != given.HTTP[0].Addr() || s.Server != given.Server {

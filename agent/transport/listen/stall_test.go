@@ -74,7 +74,7 @@ func forEachTLSPort(t *testing.T, test func(*testing.T, *memorySocket, *tlsListe
 	for name, open := range map[string]func(*Sockets, net.Listener) ([]net.Listener, error){
 		"HTTPS": func(s *Sockets, l net.Listener) ([]net.Listener, error) {
 			s.HTTPS = []net.Listener{l}
-			err := s.Open(Config{TLS: security})
+			err := s.open(Config{TLS: security})
 			return s.HTTPS, err
 		},
 		"DNS": func(_ *Sockets, l net.Listener) ([]net.Listener, error) {

@@ -5,7 +5,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,8 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
-// A client that does not finish its handshake delays no other client. A client with too many
-// connections receives its 429 response over TLS.
+// A client that does not finish its handshake delays no other client.
 func TestHandshakesOfHTTPS(t *testing.T) {
 	own := certstest.NewAuthority(t, "ca").Issue(t, "server")
 	pair, err := certs.ReadCertificate(own.Cert, own.Key)
@@ -28,7 +26,7 @@ func TestHandshakesOfHTTPS(t *testing.T) {
 		handedIn := listenLocal(t)
 		sockets := &Sockets{HTTPS: []net.Listener{handedIn}}
 		security := TLS{Config: func() *tls.Config { return server }, Timeout: timeout, Logger: slog.New(slog.DiscardHandler)}
-		if err := sockets.Open(Config{HTTPConnsPerClient: 2, TLS: security}); err != nil {
+		if err := sockets.open(Config{TLS: security}); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
@@ -51,9 +49,6 @@ func TestHandshakesOfHTTPS(t *testing.T) {
 	open()
 	if _, ok := (<-accepted).(*tls.Conn); !ok {
 		t.Error("what is accepted is no TLS connection")
-	}
-	if text, err := io.ReadAll(open()); err != nil || !strings.Contains(string(text), "already has 2 open connections") {
-		t.Errorf("the third connection is told %q, %v", text, err)
 	}
 	hasty, _ := serve(time.Millisecond)
 	if _, err := io.ReadAll(dial(t, hasty)); err != nil {

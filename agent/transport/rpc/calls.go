@@ -135,7 +135,7 @@ func (u *unsent) Unwrap() error { return u.err }
 // try another server. That is the case if:
 //
 //   - no connection could be established;
-//   - the server refused the connection's handshake, in which case err wraps a [Refusal];
+//   - the server refused the connection's handshake, in which case err wraps a [HandshakeError];
 //   - the server was already known to be unresponsive; or
 //   - the server rejected the call before its handler saw it.
 func Unsent(err error) bool {

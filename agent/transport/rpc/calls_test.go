@@ -54,14 +54,14 @@ func start(t testing.TB, h Handler, change func(*MuxConfig, *ServerConfig)) *nod
 	if err != nil {
 		t.Fatal(err)
 	}
-	mc := MuxConfig{Listener: listener, ID: "a", Cluster: cluster(blue)}
+	mc := MuxConfig{Listener: listener, ID: "a", Cluster: FixedCluster(blue)}
 	sc := ServerConfig{Handler: h, StopTimeout: limit}
 	if change != nil {
 		change(&mc, &sc)
 	}
-	n := &node{mux: NewMux(mc)}
+	n := &node{mux: newMux(mc)}
 	sc.Listener = n.mux.Calls()
-	n.server = NewServer(sc)
+	n.server = newServer(sc)
 	n.mux.calls.served.Store(true) // a hello may come before the first Accept
 	ctx, cancel := context.WithCancel(context.Background())
 	muxCtx, cancelMux := context.WithCancel(context.Background())
@@ -83,7 +83,7 @@ func start(t testing.TB, h Handler, change func(*MuxConfig, *ServerConfig)) *nod
 // configuration.
 func client(t testing.TB, n *node, change func(*ClientConfig)) *Client {
 	t.Helper()
-	cfg := ClientConfig{ID: "b", Cluster: cluster(blue), Resolve: func(string) (string, error) { return n.address(), nil }}
+	cfg := ClientConfig{Logger: discard, Dialer: completeDialer(Dialer{ID: "b", Cluster: FixedCluster(blue), Servers: resolver(func(string) (string, error) { return n.address(), nil })})}
 	if change != nil {
 		change(&cfg)
 	}
@@ -309,17 +309,17 @@ func TestUnsent(t *testing.T) {
 		says   string
 		status Status
 	}{
-		{"another cluster", func(c *ClientConfig) { c.Cluster = cluster(green) }, "a", clusterText(green), StatusWrongCluster},
+		{"another cluster", func(c *ClientConfig) { c.Cluster = FixedCluster(green) }, "a", clusterText(green), StatusWrongCluster},
 		{"another node", nil, "c", `it is node "a", expected node "c"`, StatusWrongTarget},
 		{"not served", func(c *ClientConfig) {
-			c.Resolve = func(string) (string, error) { return alone.cfg.Listener.Addr().String(), nil }
+			c.Servers = resolver(func(string) (string, error) { return alone.cfg.Listener.Addr().String(), nil })
 		}, "a", "protocol not served", StatusNotServed},
 		{"no address", func(c *ClientConfig) {
-			c.Resolve = func(string) (string, error) { return "", errors.New("no such member") }
+			c.Servers = resolver(func(string) (string, error) { return "", errors.New("no such member") })
 		}, "a", "no such member", 0},
-		{"refused", func(c *ClientConfig) { c.Resolve = func(string) (string, error) { return nobody, nil } }, "a", "refused", 0},
+		{"refused", func(c *ClientConfig) { c.Servers = resolver(func(string) (string, error) { return nobody, nil }) }, "a", "refused", 0},
 		{"cut", func(c *ClientConfig) {
-			c.Dial = func(context.Context, string) (net.Conn, error) { return nil, errors.New("the cable is cut") }
+			c.Net = func(context.Context, string) (net.Conn, error) { return nil, errors.New("the cable is cut") }
 		}, "a", "the cable is cut", 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -328,7 +328,7 @@ func TestUnsent(t *testing.T) {
 			if !Unsent(err) || Lost(err) || !strings.Contains(err.Error(), c.says) {
 				t.Errorf("error %v, unsent %t, want one that says %q", err, Unsent(err), c.says)
 			}
-			if c.status != 0 && !errors.Is(err, &Refusal{Status: c.status}) {
+			if c.status != 0 && !errors.Is(err, &HandshakeError{Status: c.status}) {
 				t.Errorf("error %v is not the refusal %s", err, c.status)
 			}
 		})
@@ -341,8 +341,8 @@ func TestFailedDialIsRemembered(t *testing.T) {
 	var broken atomic.Bool
 	broken.Store(true)
 	c := client(t, n, func(c *ClientConfig) {
-		c.Resolve = func(string) (string, error) { resolves.Add(1); return n.address(), nil }
-		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		c.Servers = resolver(func(string) (string, error) { resolves.Add(1); return n.address(), nil })
+		c.Net = func(ctx context.Context, address string) (net.Conn, error) {
 			dials.Add(1)
 			if broken.Load() {
 				return nil, errors.New("cut")
@@ -391,7 +391,7 @@ func TestDialHangs(t *testing.T) {
 	n := start(t, echoing, nil)
 	dialling := make(chan struct{}, 1)
 	c := client(t, n, func(c *ClientConfig) {
-		c.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
+		c.Net = func(ctx context.Context, _ string) (net.Conn, error) {
 			dialling <- struct{}{}
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -464,8 +464,8 @@ func TestConnectionBreaks(t *testing.T) {
 	var conn net.Conn
 	target := n
 	c := client(t, n, func(c *ClientConfig) {
-		c.Resolve = func(string) (string, error) { return target.address(), nil }
-		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		c.Servers = resolver(func(string) (string, error) { return target.address(), nil })
+		c.Net = func(ctx context.Context, address string) (net.Conn, error) {
 			var err error
 			conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)
 			return conn, err
@@ -565,7 +565,7 @@ func TestStopIsGraceful(t *testing.T) {
 		if !Unsent(err) {
 			t.Fatalf("a call to a server that stops: %v", err)
 		}
-		if errors.Is(err, &Refusal{Status: StatusNotServed}) {
+		if errors.Is(err, &HandshakeError{Status: StatusNotServed}) {
 			break
 		}
 	}
@@ -652,7 +652,7 @@ func TestConnsPerClient(t *testing.T) {
 		}
 	}
 	third := client(t, n, nil)
-	if _, err := third.Apply(t.Context(), "a", &ApplyRequest{}); !errors.Is(err, &Refusal{Status: StatusTooMany}) || !Unsent(err) {
+	if _, err := third.Apply(t.Context(), "a", &ApplyRequest{}); !errors.Is(err, &HandshakeError{Status: StatusTooMany}) || !Unsent(err) {
 		t.Fatalf("the third connection: %v", err)
 	}
 	if conn, err := dialer(n.mux, blue).Dial(t.Context(), ProtocolRaft, "a", 0); err != nil {
@@ -671,7 +671,7 @@ func TestConnsPerClient(t *testing.T) {
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, &Refusal{Status: StatusTooMany}) {
+		if !errors.Is(err, &HandshakeError{Status: StatusTooMany}) {
 			t.Fatal(err)
 		}
 	}

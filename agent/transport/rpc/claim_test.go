@@ -14,7 +14,7 @@ func TestEmptyServerServesOneCluster(t *testing.T) {
 	}
 	var own atomic.Pointer[[16]byte]
 	own.Store(&none)
-	m := NewMux(MuxConfig{Listener: listener, ID: "a", Cluster: func() [16]byte { return *own.Load() }})
+	m := newMux(MuxConfig{Listener: listener, ID: "a", Cluster: changingCluster(func() [16]byte { return *own.Load() })})
 	go func() { _ = m.Run(t.Context()) }()
 	defer m.Close()
 	connect := func(id [16]byte) (dialed, accepted net.Conn) {
@@ -36,7 +36,7 @@ func TestEmptyServerServesOneCluster(t *testing.T) {
 	}
 
 	_, first := connect(blue)
-	if _, err := dialer(m, green).Dial(t.Context(), ProtocolRaft, "a", 0); !errors.Is(err, &Refusal{Status: StatusWrongCluster}) {
+	if _, err := dialer(m, green).Dial(t.Context(), ProtocolRaft, "a", 0); !errors.Is(err, &HandshakeError{Status: StatusWrongCluster}) {
 		t.Fatalf("a second cluster: %v", err)
 	}
 	_ = first.Close()

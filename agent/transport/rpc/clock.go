@@ -30,10 +30,7 @@ func (s *Server) local(t serverTime) attempt.Time {
 
 // answerPing replies with this server's clocks and its current log index.
 func (s *Server) answerPing(stream grpc.ServerStream) error {
-	var index uint64
-	if s.cfg.Log != nil {
-		index = s.cfg.Log.Position()
-	}
+	index := s.cfg.Log.Position()
 	now := time.Now()
 	b := serverTime{int64(now.Sub(s.started)), now.UnixNano()}.append(nil)
 	return stream.SendMsg(mem.BufferSlice{mem.SliceBuffer(binary.AppendUvarint(b, index))})

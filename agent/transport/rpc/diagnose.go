@@ -12,12 +12,12 @@ import (
 // connection would not reveal a new firewall rule, or a certificate that is no longer accepted.
 // TestDial returns nil if the server is only busy or still starting.
 func (c *Client) TestDial(ctx context.Context, id string) error {
-	conn, err := c.dialer.Dial(ctx, ProtocolCalls, id, 0)
+	conn, err := c.cfg.Dial(ctx, ProtocolCalls, id, 0)
 	switch {
 	case err == nil:
 		_ = conn.Close()
 		return nil
-	case errors.Is(err, &Refusal{Status: StatusBusy}), errors.Is(err, &Refusal{Status: StatusNotServed}):
+	case errors.Is(err, &HandshakeError{Status: StatusBusy}), errors.Is(err, &HandshakeError{Status: StatusNotServed}):
 		return nil
 	}
 	if cause := errors.Unwrap(err); cause != nil { // omit the prefix that names the node IDs

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -13,50 +12,74 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 )
 
+// Cluster is this agent's cluster.
+type Cluster interface {
+	// ID returns the ID of the cluster, or zeros while the ID is unknown.
+	ID() [16]byte
+}
+
+// Resolver finds servers by node ID.
+type Resolver interface {
+	// Resolve returns the host:port address of a server.
+	Resolve(id string) (address string, err error)
+}
+
+// Certificates provides the TLS configuration for each new connection; see [certs.Store].
+type Certificates interface {
+	// Outgoing returns the configuration that verifies servers. If it returns nil, a connection uses
+	// TLS only because of [Dialer.Offers] or a gossip key.
+	Outgoing() *tls.Config
+	// Offer returns a configuration that only presents this agent's certificate, or nil.
+	Offer() *tls.Config
+}
+
+// Keys chooses the gossip key that this agent and a server must prove to each other.
+type Keys interface {
+	// KeyFor returns the key for the server with a node ID, or nil if no proof is needed.
+	KeyFor(id string) []byte
+}
+
+// FixedCluster is a [Cluster] whose ID never changes. The zero value is an unknown cluster.
+type FixedCluster [16]byte
+
+// ID returns c.
+func (c FixedCluster) ID() [16]byte { return c }
+
+// FixedAddress is a [Resolver] that has the same result for every server.
+type FixedAddress struct {
+	Address string
+	Err     error
+}
+
+// Resolve returns the fields of a.
+func (a FixedAddress) Resolve(string) (string, error) { return a.Address, a.Err }
+
+// FixedKey is the gossip key for every server. A nil FixedKey proves nothing.
+type FixedKey []byte
+
+// KeyFor returns k.
+func (k FixedKey) KeyFor(string) []byte { return k }
+
 // Dialer opens connections to the server ports of other agents, which it identifies by node ID. It
 // resolves the address for each dial and never caches it, so a server may change its address.
 type Dialer struct {
-	// ID is the node ID of this agent. It is used in error messages.
-	ID string
-	// Cluster returns the ID of this agent's cluster, or zeros while the ID is unknown. If Cluster
-	// is nil, the ID is always unknown.
-	Cluster func() [16]byte
-	// Resolve returns the host:port address of the server with the given node ID.
-	Resolve func(id string) (address string, err error)
-	// Net opens a connection to an address. If it is nil, the Dialer uses TCP.
+	// ID is the node ID of this agent.
+	ID      string
+	Cluster Cluster
+	Servers Resolver
+	Certs   Certificates
+	Keys    Keys
+	// Offers makes the agent present its certificate even if it verifies no servers. A server needs
+	// that, because the other server may verify it.
+	Offers bool
+	// Net opens a connection to an address.
 	Net func(ctx context.Context, address string) (net.Conn, error)
-	// TLS returns the TLS configuration for a new connection. If TLS is nil or returns nil, the
-	// connection uses TLS only because of Offer or Key.
-	TLS func() *tls.Config
-	// Offer returns the configuration with which a server presents its certificate although TLS
-	// returns nil, because the other server may verify it. Offer may be nil, or return nil.
-	Offer func() *tls.Config
-	// Key returns the gossip key that this agent and the server with a node ID must prove to each
-	// other. Key may be nil, or return nil.
-	Key func(id string) []byte
 }
-
-func configOf(source func() *tls.Config) *tls.Config {
-	if source == nil {
-		return nil
-	}
-	return source()
-}
-
-func (d Dialer) keyFor(id string) []byte {
-	if d.Key == nil {
-		return nil
-	}
-	return d.Key(id)
-}
-
-// Encrypts reports whether a connection to a server is encrypted, and authenticates that server.
-func (d Dialer) Encrypts(id string) bool { return configOf(d.TLS) != nil || d.keyFor(id) != nil }
 
 // Dial connects to the server with the given node ID and performs the handshake for protocol. Both
 // must finish within timeout, or within [DialTimeout] if timeout is not positive. For a distant
 // server, Dial extends that limit by the round trips of the handshake. If the server rejects the
-// handshake, the error wraps a [Refusal].
+// handshake, the error wraps a [HandshakeError].
 func (d Dialer) Dial(ctx context.Context, protocol byte, id string, timeout time.Duration) (net.Conn, error) {
 	conn, _, err := d.dialTimed(ctx, protocol, id, timeout)
 	return conn, err
@@ -73,29 +96,20 @@ func (d Dialer) dialTimed(ctx context.Context, protocol byte, id string, timeout
 		timeout = DialTimeout
 	}
 	began := time.Now()
-	address, err := d.Resolve(id)
+	address, err := d.Servers.Resolve(id)
 	if err != nil {
 		return nil, 0, fmt.Errorf("cannot dial node %q from node %q: no address: %w", id, d.ID, err)
 	}
-	dial := d.Net
-	if dial == nil {
-		dial = func(ctx context.Context, address string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", address)
-		}
-	}
 	openCtx, cancelOpen := context.WithDeadline(ctx, began.Add(timeout))
 	defer cancelOpen()
-	raw, err := dial(openCtx, address)
+	raw, err := d.Net(openCtx, address)
 	if err != nil {
 		return nil, 0, fmt.Errorf("cannot dial node %q from node %q: %w", id, d.ID, err)
 	}
 	opening := time.Since(began)
 	ctx, cancel := context.WithDeadline(ctx, began.Add(timeout+handshakeRoundTrips*opening))
 	defer cancel()
-	h := hello{protocol: protocol, form: FormatPlain, target: id}
-	if d.Cluster != nil {
-		h.cluster = d.Cluster()
-	}
+	h := hello{protocol: protocol, form: FormatPlain, target: id, cluster: d.Cluster.ID()}
 	release := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	conn, err := d.handshake(ctx, raw, h)
 	if !release() && err == nil {
@@ -115,7 +129,10 @@ func (d Dialer) handshake(ctx context.Context, conn net.Conn, h hello) (_ net.Co
 	if err := conn.SetDeadline(deadline); err != nil {
 		return nil, err
 	}
-	key, secure := d.keyFor(h.target), cmp.Or(configOf(d.TLS), configOf(d.Offer))
+	key, secure := d.Keys.KeyFor(h.target), d.Certs.Outgoing()
+	if secure == nil && d.Offers {
+		secure = d.Certs.Offer()
+	}
 	isAnonymous := key != nil && secure == nil
 	if isAnonymous {
 		secure = anonymousTLS()
@@ -161,7 +178,7 @@ func exchangeHello(conn net.Conn, h hello) error {
 	if Status(status[0]) == StatusAccepted {
 		return nil
 	}
-	refusal := &Refusal{
+	refusal := &HandshakeError{
 		Status: Status(status[0]), Address: address, Protocol: h.protocol, Format: h.form,
 		WantCluster: h.cluster, WantID: h.target,
 	}

@@ -40,10 +40,10 @@ func atDistance(t *testing.T, roundTrip time.Duration, test func(*testing.T, *Cl
 			mc.Listener.Close()
 			mc.Listener, _ = server.Listen(0)
 			security := Security{Config: &tls.Config{Certificates: []tls.Certificate{certificate}}, Only: true}
-			mc.Security = func() Security { return security }
+			mc.Settings = settings(func() Security { return security })
 		})
 		test(t, client(t, n, func(cfg *ClientConfig) {
-			cfg.Dial, cfg.TLS = agent.DialTCP, func() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
+			cfg.Net, cfg.Certs = agent.DialTCP, outgoing(func() *tls.Config { return &tls.Config{InsecureSkipVerify: true} })
 		}), server)
 	})
 }

@@ -25,7 +25,7 @@ func withLink(t *testing.T, apply func(*attempt.Attempt) error, test func(*testi
 			mc.Listener.Close()
 			mc.Listener, _ = server.Listen(0)
 		})
-		c := client(t, n, func(cfg *ClientConfig) { cfg.Dial = agent.DialTCP })
+		c := client(t, n, func(cfg *ClientConfig) { cfg.Net = agent.DialTCP })
 		if _, err := connection(t, c).sampleClock(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}

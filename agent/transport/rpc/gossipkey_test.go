@@ -20,8 +20,6 @@ import (
 
 var oldKey, newKey, wrongKey = []byte("the first key..."), []byte("the second key.."), []byte("some other key..")
 
-func keyed(key []byte) func(string) []byte { return func(string) []byte { return key } }
-
 // privileges is a handler that responds with "server" or "client", by the caller's privileges.
 var privileges = handler{
 	apply: func(_ context.Context, r *ApplyRequest) ([]byte, error) {
@@ -35,7 +33,7 @@ func startSecured(t *testing.T, s Security) (*node, *atomic.Pointer[Security]) {
 	current := new(atomic.Pointer[Security])
 	current.Store(&s)
 	return start(t, privileges, func(m *MuxConfig, server *ServerConfig) {
-		m.Security, server.PublicQuery = func() Security { return *current.Load() }, []byte("status")
+		m.Settings, server.PublicQuery = settings(func() Security { return *current.Load() }), []byte("status")
 	}), current
 }
 
@@ -48,7 +46,7 @@ func treatment(t *testing.T, c *Client) string {
 		result = []byte("stranger")
 	}
 	if !c.cfg.Remote {
-		conn, err := c.dialer.Dial(t.Context(), ProtocolRaft, "a", 0)
+		conn, err := c.cfg.Dial(t.Context(), ProtocolRaft, "a", 0)
 		if (err == nil) != (string(result) == "server") {
 			t.Errorf("a %s dials Raft: %v", result, err)
 		}
@@ -83,7 +81,7 @@ func TestKeyPolicyDecidesPrivileges(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n, _ := startSecured(t, Security{Key: c.policy})
-			caller := client(t, n, func(cfg *ClientConfig) { cfg.Key, cfg.Remote = keyed(c.key), c.remote })
+			caller := client(t, n, func(cfg *ClientConfig) { cfg.Keys, cfg.Remote = FixedKey(c.key), c.remote })
 			if got := treatment(t, caller); got != c.want {
 				t.Errorf("the caller counts as a %s, want %s", got, c.want)
 			}
@@ -93,7 +91,7 @@ func TestKeyPolicyDecidesPrivileges(t *testing.T) {
 
 func TestOutsiderGetsOnlyTheStatus(t *testing.T) {
 	n, _ := startSecured(t, Security{Key: &KeyPolicy{Keys: [][]byte{newKey}}})
-	outsider := client(t, n, func(cfg *ClientConfig) { cfg.Cluster = nil })
+	outsider := client(t, n, func(cfg *ClientConfig) { cfg.Cluster = FixedCluster{} })
 	for query, allowed := range map[string]bool{"status": true, "status and data": false, "": false} {
 		if err := outsider.Query(t.Context(), "a", &QueryRequest{Query: []byte(query)}, func(Reply) error { return nil }); (err == nil) != allowed {
 			t.Errorf("the query %q: %v", query, err)
@@ -104,7 +102,7 @@ func TestOutsiderGetsOnlyTheStatus(t *testing.T) {
 	}
 	n.mux.etcd.served.Store(true)
 	for _, protocol := range []byte{ProtocolRaft, ProtocolEtcd} {
-		if _, err := outsider.dialer.Dial(t.Context(), protocol, "a", 0); !errors.Is(err, &Refusal{Status: StatusNoKey}) {
+		if _, err := outsider.cfg.Dial(t.Context(), protocol, "a", 0); !errors.Is(err, &HandshakeError{Status: StatusNoKey}) {
 			t.Errorf("protocol %d: %v", protocol, err)
 		}
 	}
@@ -129,7 +127,7 @@ func impostor(t *testing.T, respond func(conn net.Conn, h hello)) Dialer {
 			respond(conn, h)
 		}
 	}()
-	return Dialer{Key: keyed(newKey), Resolve: func(string) (string, error) { return l.Addr().String(), nil }}
+	return completeDialer(Dialer{Keys: FixedKey(newKey), Servers: resolver(func(string) (string, error) { return l.Addr().String(), nil })})
 }
 
 func TestProofIsValidForOneSessionAndDirection(t *testing.T) {
@@ -147,7 +145,7 @@ func TestProofIsValidForOneSessionAndDirection(t *testing.T) {
 	if _, err := reflecting.Dial(t.Context(), ProtocolRaft, "a", 0); !strings.Contains(fmt.Sprint(err), "wrong proof") {
 		t.Errorf("a reflected proof: %v", err)
 	}
-	if err := <-relayed; !errors.Is(err, &Refusal{Status: StatusNoKey}) {
+	if err := <-relayed; !errors.Is(err, &HandshakeError{Status: StatusNoKey}) {
 		t.Errorf("a relayed proof: %v", err)
 	}
 	silent := impostor(t, func(conn net.Conn, _ hello) { _, _ = conn.Write([]byte{byte(StatusAccepted)}) })
@@ -181,7 +179,7 @@ func TestConnectionsWithoutAValidKeyEnd(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	n, current := startSecured(t, Security{Key: &KeyPolicy{Keys: [][]byte{oldKey}}})
-	member, err := client(t, n, func(cfg *ClientConfig) { cfg.Key = keyed(oldKey) }).dialer.Dial(t.Context(), ProtocolRaft, "a", 0)
+	member, err := client(t, n, func(cfg *ClientConfig) { cfg.Keys = FixedKey(oldKey) }).cfg.Dial(t.Context(), ProtocolRaft, "a", 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -232,8 +230,8 @@ func TestServerPrivilegesNeedAVerifiedCertificate(t *testing.T) {
 		"a server without its own one": {open(nil, true, ""), open(own, false, ""), "server"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, _ := startSecured(t, SecuredBy(c.server)())
-			caller := client(t, n, func(cfg *ClientConfig) { cfg.TLS, cfg.Offer = c.dialer.Outgoing, c.dialer.Offer })
+			n, _ := startSecured(t, SecuredBy(c.server))
+			caller := client(t, n, func(cfg *ClientConfig) { cfg.Certs, cfg.Offers = c.dialer, true })
 			if got := treatment(t, caller); got != c.want {
 				t.Errorf("the caller counts as a %s, want %s", got, c.want)
 			}
@@ -259,7 +257,7 @@ func TestTunnelToASecuredPortNeedsACredential(t *testing.T) {
 	}{{nil, false, false}, {nil, true, true}, {newKey, true, false}} {
 		n.mux.Relayed(ProtocolEtcd, c.needsCredential)
 		d := dialer(n.mux, blue)
-		d.Key = keyed(c.key)
+		d.Keys = FixedKey(c.key)
 		conn, err := d.Dial(t.Context(), ProtocolEtcd, "a", 0)
 		if (err != nil) != c.refused {
 			t.Errorf("%+v: %v", c, err)
@@ -277,7 +275,7 @@ func TestProofWithoutTLSIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := exchangeHello(conn, hello{protocol: ProtocolRaft, form: formKeyed, target: "a"}); !errors.Is(err, &Refusal{Status: StatusNoKey}) {
+	if err := exchangeHello(conn, hello{protocol: ProtocolRaft, form: formKeyed, target: "a"}); !errors.Is(err, &HandshakeError{Status: StatusNoKey}) {
 		t.Errorf("got %v", err)
 	}
 }

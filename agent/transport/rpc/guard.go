@@ -11,16 +11,22 @@ import (
 // fails as [Unsent].
 type Guard func(ctx context.Context, r *QueryRequest, call func(ctx context.Context, query []byte) ([]byte, error)) error
 
-// guardedDialer returns a dialer for one connection to a server, and that connection's guard, which
-// may be nil. The dialer uses exactly the address for which the guard was created.
+// Witness creates the guards of a client agent's connections.
+type Witness interface {
+	// Guard returns the guard for a new connection to a server at an address.
+	Guard(id, address string) Guard
+}
+
+// guardedDialer returns a dialer for one connection to a server, and that connection's guard if the
+// client has a witness. The dialer uses exactly the address for which the guard was created.
 func (c *Client) guardedDialer(to string) (Dialer, Guard) {
-	if c.cfg.Guard == nil {
-		return c.dialer, nil
+	dialer := c.cfg.Dialer
+	if c.cfg.Witness == nil {
+		return dialer, nil
 	}
-	dialer := c.dialer
-	address, err := dialer.Resolve(to)
-	dialer.Resolve = func(string) (string, error) { return address, err }
-	return dialer, c.cfg.Guard(to, address)
+	address, err := dialer.Servers.Resolve(to)
+	dialer.Servers = FixedAddress{address, err}
+	return dialer, c.cfg.Witness.Guard(to, address)
 }
 
 // permit returns an error if the connection's guard rejects a call.

@@ -17,7 +17,7 @@ func TestGuard(t *testing.T) {
 	var guards atomic.Int32
 	rejection := errors.New("outdated")
 	c := client(t, n, func(cfg *ClientConfig) {
-		cfg.Guard = func(id, address string) Guard {
+		cfg.Witness = witness(func(id, address string) Guard {
 			if id != "a" || address != n.address() {
 				t.Errorf("the guard is for %s at %s", id, address)
 			}
@@ -31,7 +31,7 @@ func TestGuard(t *testing.T) {
 				}
 				return nil
 			}
-		}
+		})
 	})
 	query := func(text string) error {
 		return c.Query(t.Context(), "a", &QueryRequest{Query: []byte(text)}, func(Reply) error { return nil })

@@ -335,7 +335,7 @@ func TestSlowClients(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				listener := newPipeListener()
-				s := NewServer(ServerConfig{Listener: listener, Handler: echoing})
+				s := newServer(ServerConfig{Listener: listener, Handler: echoing})
 				ctx, cancel := context.WithCancel(t.Context())
 				ended := make(chan error, 1)
 				go func() { ended <- s.Run(ctx) }()
@@ -368,7 +368,7 @@ func TestSlowClients(t *testing.T) {
 func TestStopWithSilentConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := newPipeListener()
-		s := NewServer(ServerConfig{Listener: listener, Handler: echoing})
+		s := newServer(ServerConfig{Listener: listener, Handler: echoing})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- s.Run(ctx) }()

@@ -134,8 +134,8 @@ func (h hello) append(b []byte) []byte {
 
 // refusal returns the error for a refusal of h that the server at address has not sent in the usual
 // format, and that therefore lacks the server's identity.
-func (h hello) refusal(status Status, address string) *Refusal {
-	return &Refusal{Status: status, Address: address, Protocol: h.protocol, Format: h.form, WantCluster: h.cluster, WantID: h.target, HaveID: h.target}
+func (h hello) refusal(status Status, address string) *HandshakeError {
+	return &HandshakeError{Status: status, Address: address, Protocol: h.protocol, Format: h.form, WantCluster: h.cluster, WantID: h.target, HaveID: h.target}
 }
 
 // readHello reads exactly one hello from r, without reading ahead. If the format is unknown, it
@@ -200,9 +200,9 @@ func clusterText(id [16]byte) string {
 	return hex.EncodeToString(id[:])
 }
 
-// Refusal is the error of a dial whose hello the server has rejected. It holds the values that both
+// HandshakeError is the error of a dial whose hello the server has rejected. It holds the values that both
 // sides sent.
-type Refusal struct {
+type HandshakeError struct {
 	// Status is the reason for the rejection.
 	Status Status
 	// Address is the address that was dialed.
@@ -218,7 +218,7 @@ type Refusal struct {
 }
 
 // Error gives the reason for the rejection, with the relevant values of both sides.
-func (r *Refusal) Error() string {
+func (r *HandshakeError) Error() string {
 	text := fmt.Sprintf("server %q at %s refused the connection: %s", r.HaveID, r.Address, r.Status)
 	switch r.Status {
 	case StatusWrongCluster:
@@ -233,9 +233,9 @@ func (r *Refusal) Error() string {
 	return text
 }
 
-// Is reports whether target is a Refusal of the same status, so that callers
-// can write errors.Is(err, &Refusal{Status: StatusWrongCluster}).
-func (r *Refusal) Is(target error) bool {
-	other, ok := target.(*Refusal)
+// Is reports whether target is a HandshakeError of the same status, so that callers
+// can write errors.Is(err, &HandshakeError{Status: StatusWrongCluster}).
+func (r *HandshakeError) Is(target error) bool {
+	other, ok := target.(*HandshakeError)
 	return ok && other.Status == r.Status
 }

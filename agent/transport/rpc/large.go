@@ -188,7 +188,7 @@ func (t *largeTable) share(key largeKey, r *QueryRequest, own *Large) *Large {
 // that message. If another call has the same body, or is receiving it, receiveLarge cancels its own
 // stream and shares that body.
 func (c *Client) receiveLarge(ctx context.Context, s *replyStream, r *QueryRequest, head reply, first []byte) (_ *Large, err error) {
-	limit := c.cfg.Memory()
+	limit := c.memory.Limit()
 	if int64(head.total) > limit.Response() {
 		return nil, &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf(
 			"the response has %d bytes, but agent %s accepts at most %d, because its memory limit is %d bytes (%s); request less data, or ask a server that stores the data",

@@ -192,7 +192,7 @@ type pausing struct {
 	ended  chan error // receives the result of each transfer
 }
 
-func startPausing(t *testing.T, change func(*ClientConfig)) (*pausing, *Client) {
+func startPausing(t *testing.T) (*pausing, *Client) {
 	p := &pausing{pattern(largeSize), make(chan struct{}), make(chan error, 10)}
 	return p, client(t, start(t, replying(func(ctx context.Context, r *QueryRequest) Reply {
 		reply := Reply{Source: &Source{largeSize, func(w io.Writer) (err error) {
@@ -210,7 +210,7 @@ func startPausing(t *testing.T, change func(*ClientConfig)) (*pausing, *Client) 
 		}}}
 		copy(reply.Digest[:], "digest"+r.Token)
 		return reply
-	}), nil), change)
+	}), nil), nil)
 }
 
 // awaitCallers waits until n calls wait for a transfer with a digest.
@@ -240,7 +240,7 @@ func awaitCallers(t *testing.T, c *Client, n int) {
 }
 
 func TestTransferOutlivesTheCallThatStartedIt(t *testing.T) {
-	p, c := startPausing(t, nil)
+	p, c := startPausing(t)
 	ctx, giveUp := context.WithCancel(t.Context())
 	defer giveUp()
 	first := ask(ctx, c, QueryRequest{Sharing: ShareDecoded})
@@ -264,7 +264,7 @@ func TestTransferOutlivesTheCallThatStartedIt(t *testing.T) {
 }
 
 func TestAbandonedTransferEndsAndIsNotShared(t *testing.T) {
-	p, c := startPausing(t, nil)
+	p, c := startPausing(t)
 	ctx, giveUp := context.WithCancel(t.Context())
 	defer giveUp()
 	first := ask(ctx, c, QueryRequest{Sharing: ShareDecoded})
@@ -280,17 +280,17 @@ func TestAbandonedTransferEndsAndIsNotShared(t *testing.T) {
 	}
 }
 
-func withMemory(bytes int64) func(*ClientConfig) {
-	return func(c *ClientConfig) {
-		c.Memory = func() memory.Limit { return memory.Limit{Bytes: bytes, Source: "the cgroup"} }
-	}
+// withMemory gives c a memory limit.
+func withMemory(c *Client, bytes int64) *Client {
+	c.memory.Configured = bytes
+	return c
 }
 
 func TestResponseAboveHalfOfTheMemoryIsRefused(t *testing.T) {
 	n := start(t, replying(func(context.Context, *QueryRequest) Reply { return Reply{Body: pattern(largeSize)} }), nil)
-	bodyOf(t, await(t, "the reply", ask(t.Context(), client(t, n, withMemory(2*largeSize)), QueryRequest{Sharing: ShareDecoded})))
-	err := await(t, "the refusal", ask(t.Context(), client(t, n, withMemory(2*largeSize-2)), QueryRequest{Sharing: ShareDecoded})).err
-	const want = "the response has 4194304 bytes, but agent b accepts at most 4194303, because its memory limit is 8388606 bytes (the cgroup)"
+	bodyOf(t, await(t, "the reply", ask(t.Context(), withMemory(client(t, n, nil), 2*largeSize), QueryRequest{Sharing: ShareDecoded})))
+	err := await(t, "the refusal", ask(t.Context(), withMemory(client(t, n, nil), 2*largeSize-2), QueryRequest{Sharing: ShareDecoded})).err
+	const want = "the response has 4194304 bytes, but agent b accepts at most 4194303, because its memory limit is 8388606 bytes (" + memory.Configured + ")"
 	if mvcc.CodeOf(err) != mvcc.TooLarge || !strings.Contains(err.Error(), want) || TryElsewhere(err) {
 		t.Errorf("got %v", err)
 	}
@@ -303,7 +303,8 @@ func TestHedgedReadReceivesOneHugeResponseAtATime(t *testing.T) {
 		receiving int
 	}{"several copies fit": {8 * largeSize, 2}, "one copy fits": {8*largeSize - 8, 1}} {
 		t.Run(name, func(t *testing.T) {
-			p, calls := startPausing(t, withMemory(c.memory))
+			p, calls := startPausing(t)
+			withMemory(calls, c.memory)
 			ctx, giveUp := context.WithCancel(t.Context())
 			defer giveUp()
 			hedge := new(Hedge)
@@ -331,7 +332,8 @@ func TestHedgedReadReceivesOneHugeResponseAtATime(t *testing.T) {
 
 func TestSlowHugeResponseIsOvertaken(t *testing.T) {
 	t.Parallel()
-	p, c := startPausing(t, withMemory(2*largeSize))
+	p, c := startPausing(t)
+	withMemory(c, 2*largeSize)
 	hedge := new(Hedge)
 	first := ask(t.Context(), c, QueryRequest{Token: "1", Sharing: ShareDecoded, Hedge: hedge})
 	awaitCallers(t, c, 1)

@@ -18,24 +18,42 @@ import (
 	"github.com/muster-sd/muster/internal/backoff"
 )
 
+// State is this server's replicated state.
+type State interface {
+	// HasPredecessor reports whether the cluster was created by a recovery. All servers of such a
+	// cluster know its ID before they use Raft. A Raft connection without a cluster ID must then
+	// come from a server of the replaced cluster that runs a release before 0.8, and is refused.
+	HasPredecessor() bool
+}
+
+// Members describes the agents of the cluster.
+type Members interface {
+	// Size returns the number of agents. [MuxConfig.Conns], [MaxHandshakes] and [MaxCalls] are
+	// raised with that number.
+	Size() int
+	// HasServerAt reports whether an address belongs to another server. Such addresses are exempt
+	// from the total handshake limit, the connection rate limit and the pacer, so that reconnecting
+	// client agents cannot block an election.
+	HasServerAt(netip.Addr) bool
+}
+
+// Settings decides how the server port authenticates its callers.
+type Settings interface {
+	// Security returns the current settings. Open connections that they reject are closed.
+	Security() Security
+}
+
 // MuxConfig configures a [Mux].
 type MuxConfig struct {
 	// Listener is the server port. The Mux owns it and closes it.
 	Listener net.Listener
 	// ID is the node ID of this agent, of 1 to [MaxIDBytes] bytes. Connections that request another
 	// node ID are refused.
-	ID string
-	// Cluster returns the ID of this agent's cluster, or zeros while the ID is unknown. If Cluster
-	// is nil, the ID is always unknown.
-	Cluster func() [16]byte
-	// Recovered reports whether the cluster was created by a recovery. All servers of such a
-	// cluster know its ID before they use Raft. A Raft connection without a cluster ID must then
-	// come from a server of the replaced cluster that runs a release before 0.8, and is refused.
-	// Recovered may be nil.
-	Recovered func() bool
-	// Security returns the current settings. Open connections that they reject are
-	// closed. Nil admits every caller.
-	Security func() Security
+	ID       string
+	Cluster  Cluster
+	State    State
+	Members  Members
+	Settings Settings
 	// ConnsPerClient limits the open connections of one protocol from one IP address, and Conns
 	// limits those from all addresses together. Zero means [DefaultConnsPerClient] and
 	// [DefaultConns], respectively.
@@ -43,15 +61,7 @@ type MuxConfig struct {
 	// HandshakeTimeout is the time limit for a connection's handshake. Zero means
 	// [HandshakeTimeout].
 	HandshakeTimeout time.Duration
-	// Members returns the number of agents in the cluster. Conns and [MaxHandshakes] are raised
-	// with that number. Members may be nil.
-	Members func() int
-	// IsServer reports whether an address belongs to another server. Such addresses are exempt from
-	// the total handshake limit, the connection rate limit and the pacer, so that reconnecting
-	// client agents cannot block an election. IsServer may be nil.
-	IsServer func(netip.Addr) bool
-	// Logger receives messages about failures. If it is nil, they are discarded.
-	Logger *slog.Logger
+	Logger           *slog.Logger
 }
 
 // Mux shares the server port between protocols. It performs the handshake of each connection, and
@@ -86,15 +96,6 @@ type source struct {
 
 // NewMux returns a Mux for cfg.Listener. It accepts no connections until Run is called.
 func NewMux(cfg MuxConfig) *Mux {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	if cfg.Cluster == nil {
-		cfg.Cluster = func() [16]byte { return [16]byte{} }
-	}
-	if cfg.Security == nil {
-		cfg.Security = func() Security { return Security{} }
-	}
 	if cfg.Conns <= 0 {
 		cfg.Conns = DefaultConns
 	}
@@ -156,7 +157,7 @@ func (m *Mux) Run(ctx context.Context) error {
 	defer release()
 	var tasks sync.WaitGroup
 	tracking, stopTracking := context.WithCancel(ctx)
-	tasks.Go(func() { m.tracker.Run(tracking, m.cfg.Security, m.cfg.Logger) })
+	tasks.Go(func() { m.tracker.Run(tracking, m.cfg.Settings.Security, m.cfg.Logger) })
 	err := m.accept(ctx, &tasks)
 	stopTracking()
 	err = errors.Join(err, m.Close())
@@ -216,7 +217,7 @@ func (m *Mux) accept(ctx context.Context, handshakes *sync.WaitGroup) error {
 // if a limit is reached.
 func (m *Mux) startHandshake(conn net.Conn, handshakes *sync.WaitGroup) {
 	from := listen.ClientAddr(conn)
-	limit, server := clusterSize(m.cfg.Members).maxHandshakes(), m.isServer(from)
+	limit, server := m.clusterSize().maxHandshakes(), m.cfg.Members.HasServerAt(from)
 	tooFast := m.paced(from) && (m.connects.Tokens() < 1 || m.pacer.backlogged()) // checked here, before the expensive TLS handshake
 	m.mu.Lock()
 	closed := m.closed
@@ -260,7 +261,7 @@ func (m *Mux) admit(protocol byte, from netip.Addr) bool {
 	if isRelayed(protocol) {
 		return true
 	}
-	if !m.open.Add(source{protocol: protocol}, m.cfg.Conns+clusterSize(m.cfg.Members).agents()) {
+	if !m.open.Add(source{protocol: protocol}, m.cfg.Conns+m.cfg.Members.Size()) {
 		return false
 	}
 	if !m.count(protocol, from, int(m.perClient.Load())) {
@@ -286,7 +287,7 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	yield := m.yieldFor(from)
 	yield()
 	_ = raw.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout))
-	security := m.cfg.Security()
+	security := m.cfg.Settings.Security()
 	conn, status := m.negotiateTLS(raw, security)
 	if conn == nil {
 		return
@@ -296,7 +297,7 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 		return
 	}
 	h, err := readHello(conn)
-	undecided := h.protocol != protocolRemote && h.cluster != [16]byte{} && m.cfg.Cluster() == [16]byte{}
+	undecided := h.protocol != protocolRemote && h.cluster != [16]byte{} && m.cfg.Cluster.ID() == [16]byte{}
 	if judged := m.checkHello(h, err); status == StatusAccepted || err != nil {
 		status = judged
 	}
@@ -350,7 +351,7 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 		}
 	})
 	if undecided {
-		taken.foreign = func() bool { return !sameCluster(h.cluster, m.cfg.Cluster()) }
+		taken.foreign = func() bool { return !sameCluster(h.cluster, m.cfg.Cluster.ID()) }
 	}
 	if taken.outsider {
 		time.AfterFunc(outsiderTime, func() { _ = raw.Close() })
@@ -411,9 +412,9 @@ func (m *Mux) checkHello(h hello, err error) Status {
 		return StatusNotServed
 	case m.queueOf(h.protocol) == nil && h.protocol != protocolRenew:
 		return StatusUnknownProtocol
-	case h.protocol != protocolRemote && !sameCluster(h.cluster, m.cfg.Cluster()):
+	case h.protocol != protocolRemote && !sameCluster(h.cluster, m.cfg.Cluster.ID()):
 		return StatusWrongCluster
-	case h.protocol == ProtocolRaft && h.cluster == [16]byte{} && m.cfg.Recovered != nil && m.cfg.Recovered():
+	case h.protocol == ProtocolRaft && h.cluster == [16]byte{} && m.cfg.State.HasPredecessor():
 		return StatusWrongCluster
 	case h.target != m.cfg.ID:
 		return StatusWrongTarget
@@ -434,7 +435,7 @@ func (m *Mux) refuse(conn net.Conn, h hello, status Status, cause error) {
 		level = m.refusalLevel()
 	}
 	args := []any{"reason", status.String(), "from", conn.RemoteAddr(), "protocol", h.protocol, "form", h.form,
-		"wanted_node", h.target, "wanted_cluster", clusterText(h.cluster), "cluster", clusterText(m.cfg.Cluster())}
+		"wanted_node", h.target, "wanted_cluster", clusterText(h.cluster), "cluster", clusterText(m.cfg.Cluster.ID())}
 	if cause != nil {
 		args = append(args, "error", cause)
 	}
@@ -464,7 +465,7 @@ func (m *Mux) refusalLevel() slog.Level {
 
 // refusal encodes a refusal: the status, followed by this server's cluster ID and node ID.
 func (m *Mux) refusal(status Status) []byte {
-	return appendIdentity([]byte{byte(status)}, m.cfg.Cluster(), m.cfg.ID)
+	return appendIdentity([]byte{byte(status)}, m.cfg.Cluster.ID(), m.cfg.ID)
 }
 
 func (m *Mux) isClosed() bool {

@@ -22,8 +22,6 @@ var (
 	none  = [16]byte{}
 )
 
-func cluster(id [16]byte) func() [16]byte { return func() [16]byte { return id } }
-
 // serve runs a Mux for node "a" of the given cluster on a port of its own and
 // ends it with the test.
 func serve(t testing.TB, id [16]byte) *Mux {
@@ -32,7 +30,7 @@ func serve(t testing.TB, id [16]byte) *Mux {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := NewMux(MuxConfig{Listener: listener, ID: "a", Cluster: cluster(id)})
+	m := newMux(MuxConfig{Listener: listener, ID: "a", Cluster: FixedCluster(id)})
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- m.Run(ctx) }()
@@ -47,9 +45,9 @@ func serve(t testing.TB, id [16]byte) *Mux {
 
 // dialer returns a Dialer that connects to m as node "b" of the given cluster.
 func dialer(m *Mux, id [16]byte) Dialer {
-	return Dialer{ID: "b", Cluster: cluster(id), Resolve: func(string) (string, error) {
+	return completeDialer(Dialer{ID: "b", Cluster: FixedCluster(id), Servers: resolver(func(string) (string, error) {
 		return m.cfg.Listener.Addr().String(), nil
-	}}
+	})})
 }
 
 func TestDial(t *testing.T) {
@@ -78,7 +76,7 @@ func TestDial(t *testing.T) {
 			m := serve(t, c.theirs)
 			conn, err := dialer(m, c.here).Dial(t.Context(), c.protocol, c.target, 0)
 			if c.refused != 0 {
-				if !errors.Is(err, &Refusal{Status: c.refused}) {
+				if !errors.Is(err, &HandshakeError{Status: c.refused}) {
 					t.Fatalf("error %v, want a refusal: %s", err, c.refused)
 				}
 				for _, part := range c.says {
@@ -104,13 +102,13 @@ func TestRefusalsInTheLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	log := &lockedLog{}
-	m := NewMux(MuxConfig{Listener: listener, ID: "a", Cluster: cluster(blue), Logger: slog.New(slog.NewTextHandler(log, nil))})
+	m := newMux(MuxConfig{Listener: listener, ID: "a", Cluster: FixedCluster(blue), Logger: slog.New(slog.NewTextHandler(log, nil))})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- m.Run(ctx) }()
 	_, err = dialer(m, green).Dial(t.Context(), ProtocolRaft, "a", 0)
 	cancel()
-	if runErr := <-ended; runErr != nil || !errors.Is(err, &Refusal{Status: StatusWrongCluster}) {
+	if runErr := <-ended; runErr != nil || !errors.Is(err, &HandshakeError{Status: StatusWrongCluster}) {
 		t.Errorf("Run: %v, Dial: %v", runErr, err)
 	}
 	if text := log.String(); !strings.Contains(text, "refused a connection") || strings.Contains(text, "error=") || strings.Contains(text, "nil") {
@@ -178,7 +176,7 @@ func TestDialFails(t *testing.T) {
 		{"no answer to the hello", silent, "a", "did not respond to the handshake"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, err := Dialer{ID: "b", Resolve: c.resolve}.Dial(t.Context(), ProtocolRaft, c.target, 2*time.Second)
+			_, err := completeDialer(Dialer{ID: "b", Servers: resolver(c.resolve)}).Dial(t.Context(), ProtocolRaft, c.target, 2*time.Second)
 			if err == nil || !strings.Contains(err.Error(), c.says) {
 				t.Fatalf("error %v, want one that says %q", err, c.says)
 			}
@@ -235,7 +233,7 @@ func TestRaftListenerClosed(t *testing.T) {
 	if _, err := m.Raft().Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Accept after Close: %v", err)
 	}
-	if _, err := dialer(m, blue).Dial(t.Context(), ProtocolRaft, "a", 0); !errors.Is(err, &Refusal{Status: StatusNotServed}) {
+	if _, err := dialer(m, blue).Dial(t.Context(), ProtocolRaft, "a", 0); !errors.Is(err, &HandshakeError{Status: StatusNotServed}) {
 		t.Errorf("Dial after Close: %v", err)
 	}
 }
@@ -263,7 +261,7 @@ func TestListenerFailsUnderMux(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := NewMux(MuxConfig{Listener: listener, ID: "a"})
+	m := newMux(MuxConfig{Listener: listener, ID: "a"})
 	_ = listener.Close()
 	if err := m.Run(context.Background()); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Run on a closed listener: %v", err)
@@ -301,7 +299,7 @@ func (l *pipeListener) dial() net.Conn {
 func TestSlowHellos(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := newPipeListener()
-		m := NewMux(MuxConfig{Listener: listener, ID: "a", Cluster: cluster(blue)})
+		m := newMux(MuxConfig{Listener: listener, ID: "a", Cluster: FixedCluster(blue)})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- m.Run(ctx) }()
@@ -358,7 +356,7 @@ func (c sourcedConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(19
 func TestStalledAddressLeavesRoomForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := newPipeListener()
-		m := NewMux(MuxConfig{Listener: listener, ID: "a", Cluster: cluster(blue)})
+		m := newMux(MuxConfig{Listener: listener, ID: "a", Cluster: FixedCluster(blue)})
 		go func() { _ = m.Run(t.Context()) }()
 		dial := func(host byte) net.Conn {
 			near, far := net.Pipe()
@@ -379,7 +377,7 @@ func TestStalledAddressLeavesRoomForOthers(t *testing.T) {
 func TestNobodyAccepts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := newPipeListener()
-		m := NewMux(MuxConfig{Listener: listener, ID: "a"})
+		m := newMux(MuxConfig{Listener: listener, ID: "a"})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- m.Run(ctx) }()
@@ -390,7 +388,7 @@ func TestNobodyAccepts(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		if err := exchangeHello(listener.dial(), h); !errors.Is(err, &Refusal{Status: StatusBusy}) {
+		if err := exchangeHello(listener.dial(), h); !errors.Is(err, &HandshakeError{Status: StatusBusy}) {
 			t.Errorf("a connection above the backlog: %v", err)
 		}
 		cancel()
@@ -426,7 +424,7 @@ func TestHandshakeTimeout(t *testing.T) {
 	for _, limit := range []time.Duration{time.Second, time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
 			listener := newPipeListener()
-			m := NewMux(MuxConfig{Listener: listener, ID: "a", HandshakeTimeout: limit})
+			m := newMux(MuxConfig{Listener: listener, ID: "a", HandshakeTimeout: limit})
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan error, 1)
 			go func() { ended <- m.Run(ctx) }()

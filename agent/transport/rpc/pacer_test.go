@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"fmt"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -50,7 +49,7 @@ func TestOnlyClientAgentsOfLargeClustersYield(t *testing.T) {
 		server, paced bool
 	}{{largeCluster, false, false}, {10_000, true, false}, {10_000, false, true}} {
 		n := start(t, echoing, func(m *MuxConfig, _ *ServerConfig) {
-			m.Members, m.IsServer = fixedSize(c.agents).Size, func(netip.Addr) bool { return c.server }
+			m.Members = members{c.agents, func() bool { return c.server }}
 		})
 		var batches atomic.Int64
 		p := n.mux.pacer
@@ -97,7 +96,7 @@ func TestYield(t *testing.T) {
 func BenchmarkPacer(b *testing.B) {
 	for _, c := range []struct{ clients, agents int }{{64, largeCluster}, {64, 10_000}, {400, largeCluster}, {400, 10_000}} {
 		b.Run(fmt.Sprintf("clients=%d/agents=%d", c.clients, c.agents), func(b *testing.B) {
-			n := start(b, echoing, func(m *MuxConfig, _ *ServerConfig) { m.Members, m.ConnsPerClient = fixedSize(c.agents).Size, c.clients })
+			n := start(b, echoing, func(m *MuxConfig, _ *ServerConfig) { m.Members, m.ConnsPerClient = members{size: c.agents}, c.clients })
 			var clients sync.WaitGroup
 			var left atomic.Int64
 			left.Store(int64(b.N))

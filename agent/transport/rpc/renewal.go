@@ -80,6 +80,11 @@ func (r *Renewer) Dial(ctx context.Context, protocol byte, id string, timeout ti
 	return c.Conn, nil
 }
 
+// Encrypts reports whether a connection to a server is encrypted, and authenticates that server.
+func (r *Renewer) Encrypts(id string) bool {
+	return r.dialer.Certs.Outgoing() != nil || r.dialer.Keys.KeyFor(id) != nil
+}
+
 // Renew schedules the renewal of all open connections.
 func (r *Renewer) Renew() {
 	r.changes.Add(1)
@@ -129,7 +134,7 @@ func (r *Renewer) Run(ctx context.Context) error {
 // log entries. A relayed connection stays open until the server or the relay closes it.
 func (r *Renewer) renew(ctx context.Context, conns []*renewable, changes uint64) {
 	renewed, err := r.request(ctx, conns)
-	refusal, isRefused := errors.AsType[*Refusal](err)
+	refusal, isRefused := errors.AsType[*HandshakeError](err)
 	mayRetry := err != nil && (!isRefused || refusal.Status == StatusBusy)
 	for i, c := range conns {
 		if c.isRaft && (err != nil || renewed[i] == 0) && (!mayRetry || c.retried) {

@@ -30,7 +30,7 @@ func newRenewalRig(t *testing.T, s Security) *renewalRig {
 	r.mux.etcd.served.Store(true)
 	r.key.Store(&oldKey)
 	d := dialer(r.mux, blue)
-	d.Key = func(string) []byte { return *r.key.Load() }
+	d.Keys = keys(func(string) []byte { return *r.key.Load() })
 	d.Net = func(ctx context.Context, address string) (net.Conn, error) {
 		if r.down.Load() {
 			return nil, errors.New("no route to host")
@@ -121,7 +121,7 @@ func TestRenewalPresentsACertificate(t *testing.T) {
 		}
 		return s
 	}
-	lenient, strict := SecuredBy(open(false, false))(), SecuredBy(open(true, true))()
+	lenient, strict := SecuredBy(open(false, false)), SecuredBy(open(true, true))
 	lenient.Key = &KeyPolicy{Keys: [][]byte{oldKey}}
 	strict.Key = lenient.Key
 	r := newRenewalRig(t, lenient)
@@ -129,7 +129,7 @@ func TestRenewalPresentsACertificate(t *testing.T) {
 	if r.survives(relayed, strict) {
 		t.Fatal("a connection without a certificate survives verify_incoming")
 	}
-	r.dialer.TLS = open(true, false).Outgoing
+	r.dialer.Certs = open(true, false)
 	if r.renew(t.Context(), []*renewable{relayed}, 1); !r.survives(relayed, strict) {
 		t.Error("the renewed connection does not survive verify_incoming")
 	}

@@ -10,36 +10,32 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// clusterSize is a function that returns the number of agents, from which limits and timeouts are
-// derived. A nil clusterSize counts as zero agents.
-type clusterSize func() int
+// clusterSize is the number of agents, from which limits and timeouts are derived.
+type clusterSize int
 
-func (s clusterSize) agents() int {
-	if s == nil {
+func (c *Client) clusterSize() clusterSize {
+	if c.cfg.Members == nil {
 		return 0
 	}
-	return s()
+	return clusterSize(c.cfg.Members.Live())
 }
 
-func (s clusterSize) maxHandshakes() int { return MaxHandshakes + s.agents()/agentsPerHandshake }
+func (m *Mux) clusterSize() clusterSize { return clusterSize(m.cfg.Members.Size()) }
 
-func (s *Server) maxCalls() int {
-	if s.cfg.Members == nil {
-		return MaxCalls
-	}
-	return max(MaxCalls, callsPerAgent*s.cfg.Members.Size())
-}
+func (s clusterSize) maxHandshakes() int { return MaxHandshakes + int(s)/agentsPerHandshake }
+
+func (s *Server) maxCalls() int { return max(MaxCalls, callsPerAgent*s.cfg.Members.Size()) }
 
 // TimeoutFactor returns the factor by which this client lengthens its timeouts. A server with
 // thousands of clients can be slow for seconds, and would stay slow if they all retried.
 func (c *Client) TimeoutFactor() int {
-	return min(1+clusterSize(c.cfg.Members).agents()/agentsPerTimeout, maxTimeoutFactor)
+	return min(1+int(c.clusterSize())/agentsPerTimeout, maxTimeoutFactor)
 }
 
 // redialPause returns the pause after a failed dial, given the previous pause. In a large cluster it
 // is longer and random, so that the total rate of dials does not grow with the number of agents.
 func (s clusterSize) redialPause(previous time.Duration) time.Duration {
-	limit := min(time.Duration(s.agents())*redialPerAgent, maxRedialPause)
+	limit := min(time.Duration(s)*redialPerAgent, maxRedialPause)
 	if limit <= RedialMax {
 		return min(max(2*previous, RedialMin), RedialMax)
 	}
@@ -47,7 +43,7 @@ func (s clusterSize) redialPause(previous time.Duration) time.Duration {
 	return pause - rand.N(pause/2)
 }
 
-func (s clusterSize) large() bool { return s.agents() > largeCluster }
+func (s clusterSize) large() bool { return s > largeCluster }
 
 func newConnectLimiter() *rate.Limiter {
 	cpus := runtime.GOMAXPROCS(0)
@@ -57,28 +53,26 @@ func newConnectLimiter() *rate.Limiter {
 // paced reports whether the limit on the rate of new connections applies to an address. It applies
 // in a large cluster, to all agents other than servers.
 func (m *Mux) paced(from netip.Addr) bool {
-	return clusterSize(m.cfg.Members).large() && !m.isServer(from)
+	return m.clusterSize().large() && !m.cfg.Members.HasServerAt(from)
 }
 
 // yieldFor returns the function that a connection calls before each piece of work. It waits for the
 // pacer while the cluster is large, unless the connection is another server's.
 func (m *Mux) yieldFor(from netip.Addr) func() {
-	server := m.isServer(from)
+	server := m.cfg.Members.HasServerAt(from)
 	return func() {
-		if !server && clusterSize(m.cfg.Members).large() {
+		if !server && m.clusterSize().large() {
 			m.pacer.wait()
 		}
 	}
 }
-
-func (m *Mux) isServer(from netip.Addr) bool { return m.cfg.IsServer != nil && m.cfg.IsServer(from) }
 
 // shareBackoff is called when a server has refused a connection as busy. In a large cluster, it
 // makes the client wait before it dials any server, because the servers are usually busy at the
 // same time. In one of eight cases it does nothing, so that the agent finds another server if only
 // this one is busy. The caller must hold c.mu.
 func (c *Client) shareBackoff(l *link) {
-	if !clusterSize(c.cfg.Members).large() || !errors.Is(l.failed, &Refusal{Status: StatusBusy}) {
+	if !c.clusterSize().large() || !errors.Is(l.failed, &HandshakeError{Status: StatusBusy}) {
 		return
 	}
 	l.failed = (throttled{l.failed})

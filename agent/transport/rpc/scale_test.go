@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/netip"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -16,8 +15,8 @@ func TestRedialRateFallsWithClusterSize(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			dials := 0
 			calls := client(t, nil, func(cfg *ClientConfig) {
-				cfg.Members = func() int { return c.agents }
-				cfg.Resolve = func(string) (string, error) { dials++; return "", errors.New("down") }
+				cfg.Members = members{size: c.agents}
+				cfg.Servers = resolver(func(string) (string, error) { dials++; return "", errors.New("down") })
 			})
 			for range 600 {
 				_, _ = calls.Apply(t.Context(), "a", &ApplyRequest{})
@@ -34,9 +33,9 @@ func TestDialTimeoutGrowsWithClusterSize(t *testing.T) {
 	for agents, want := range map[int]time.Duration{1000: 3 * time.Second, 4000: 9 * time.Second, 50_000: 18 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			calls := client(t, nil, func(cfg *ClientConfig) {
-				cfg.Members = func() int { return agents }
-				cfg.Resolve = func(id string) (string, error) { return id, nil }
-				cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
+				cfg.Members = members{size: agents}
+				cfg.Servers = resolver(func(id string) (string, error) { return id, nil })
+				cfg.Net = func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 			})
 			began := time.Now()
 			if _, err := calls.Apply(t.Context(), "a", &ApplyRequest{}); !Unsent(err) || time.Since(began) != want {
@@ -50,7 +49,7 @@ func TestServersConnectWhileHandshakesAreFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var server atomic.Bool
 		listener := newPipeListener()
-		m := NewMux(MuxConfig{Listener: listener, ID: "a", IsServer: func(netip.Addr) bool { return server.Load() }})
+		m := newMux(MuxConfig{Listener: listener, ID: "a", Members: members{server: server.Load}})
 		go func() { _ = m.Run(t.Context()) }()
 		for range MaxHandshakes {
 			listener.dial()
@@ -63,13 +62,9 @@ func TestServersConnectWhileHandshakesAreFull(t *testing.T) {
 	})
 }
 
-type fixedSize int
-
-func (n fixedSize) Size() int { return int(n) }
-
 func TestLimitsGrowWithClusterSize(t *testing.T) {
-	members := fixedSize(10_000)
-	n := start(t, echoing, func(m *MuxConfig, s *ServerConfig) { m.Conns, m.Members, s.Members = 1, members.Size, members })
+	large := members{size: 10_000}
+	n := start(t, echoing, func(m *MuxConfig, s *ServerConfig) { m.Conns, m.Members, s.Members = 1, large, large })
 	n.server.calls.Add(MaxCalls)
 	defer n.server.calls.Add(-MaxCalls)
 	for range 2 {
@@ -80,8 +75,7 @@ func TestLimitsGrowWithClusterSize(t *testing.T) {
 }
 
 func TestLargeClusterPacesConnections(t *testing.T) {
-	members := func() int { return 10_000 }
-	n := start(t, echoing, func(m *MuxConfig, _ *ServerConfig) { m.Members = members })
+	n := start(t, echoing, func(m *MuxConfig, _ *ServerConfig) { m.Members = members{size: 10_000} })
 	n.mux.connects.SetBurst(1)
 	n.mux.connects.SetLimit(1e-9)
 	for _, refused := range []bool{false, true} {
@@ -95,8 +89,8 @@ func TestBusyServerPausesAllDials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dials := 0
 		calls := client(t, nil, func(cfg *ClientConfig) {
-			cfg.Members = func() int { return 10_000 }
-			cfg.Resolve = func(string) (string, error) { dials++; return "", &Refusal{Status: StatusBusy} }
+			cfg.Members = members{size: 10_000}
+			cfg.Servers = resolver(func(string) (string, error) { dials++; return "", &HandshakeError{Status: StatusBusy} })
 		})
 		const servers = "abcdefghijklmnopqrstuvwxyz"
 		for _, id := range servers {

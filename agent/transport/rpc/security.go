@@ -31,17 +31,14 @@ type Security struct {
 	// Outgoing is the configuration with which this server verifies other servers, or nil. Unless
 	// Only is set, a peer counts as a server only if its certificate passes that verification.
 	Outgoing *tls.Config
-	// Key demands a proof of the gossip key. It may be nil.
+	// Key demands a proof of the gossip key. It is nil without gossip encryption.
 	Key *KeyPolicy
 }
 
-// SecuredBy returns a function for [MuxConfig.Security] that builds the settings from the current
-// certificates in s.
-func SecuredBy(s *certs.Store) func() Security {
-	return func() Security {
-		c, only := s.Incoming()
-		return Security{Config: c, Only: only, ServerName: s.ServerName(), Outgoing: s.Outgoing()}
-	}
+// SecuredBy returns the settings for the current certificates in s.
+func SecuredBy(s *certs.Store) Security {
+	c, only := s.Incoming()
+	return Security{Config: c, Only: only, ServerName: s.ServerName(), Outgoing: s.Outgoing()}
 }
 
 // PhraseTLS is a stable log phrase. Operators search logs for it, so it must not change.
@@ -51,7 +48,7 @@ const PhraseTLS = "A server cannot be called until the settings or certificates 
 // sides do not match.
 func isTLSMismatch(err error) bool {
 	for _, status := range []Status{StatusNoTLS, StatusTLSOnly, StatusNoServer} {
-		if errors.Is(err, &Refusal{Status: status}) {
+		if errors.Is(err, &HandshakeError{Status: status}) {
 			return true
 		}
 	}

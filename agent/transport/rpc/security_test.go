@@ -37,12 +37,12 @@ func TestServersWithoutTLS(t *testing.T) {
 		_ = conn.Close()
 	}()
 	for name, address := range map[string]string{"now": serve(t, blue).cfg.Listener.Addr().String(), "the first release": old.Addr().String()} {
-		d := Dialer{
-			ID: "b", Cluster: cluster(blue), Resolve: func(string) (string, error) { return address, nil },
-			TLS: func() *tls.Config { return &tls.Config{ServerName: "a", RootCAs: x509.NewCertPool()} },
-		}
+		d := completeDialer(Dialer{
+			ID: "b", Cluster: FixedCluster(blue), Servers: resolver(func(string) (string, error) { return address, nil }),
+			Certs: outgoing(func() *tls.Config { return &tls.Config{ServerName: "a", RootCAs: x509.NewCertPool()} }),
+		})
 		_, err := d.Dial(t.Context(), ProtocolRaft, "a", 0)
-		if !errors.Is(err, &Refusal{Status: StatusNoTLS}) || !strings.Contains(err.Error(), "the server has no TLS certificate (cert_file)") {
+		if !errors.Is(err, &HandshakeError{Status: StatusNoTLS}) || !strings.Contains(err.Error(), "the server has no TLS certificate (cert_file)") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -52,7 +52,7 @@ func TestServersWithoutTLS(t *testing.T) {
 // the warning for each attempt.
 func TestCallsWithoutTLSAreTold(t *testing.T) {
 	n := start(t, handler{}, func(m *MuxConfig, _ *ServerConfig) {
-		m.Security = func() Security { return Security{Config: &tls.Config{}, Only: true} }
+		m.Settings = settings(func() Security { return Security{Config: &tls.Config{}, Only: true} })
 	})
 	log := &lockedLog{}
 	c := client(t, n, func(c *ClientConfig) {
@@ -60,7 +60,7 @@ func TestCallsWithoutTLSAreTold(t *testing.T) {
 	})
 	deadline := time.Now().Add(limit)
 	for !strings.Contains(log.String(), "level=DEBUG") { // until it has tried again
-		if _, err := c.Apply(t.Context(), "a", &ApplyRequest{Command: []byte("x")}); !errors.Is(err, &Refusal{Status: StatusTLSOnly}) || time.Now().After(deadline) {
+		if _, err := c.Apply(t.Context(), "a", &ApplyRequest{Command: []byte("x")}); !errors.Is(err, &HandshakeError{Status: StatusTLSOnly}) || time.Now().After(deadline) {
 			t.Fatalf("%v, and the log has %s", err, log)
 		}
 	}
@@ -102,11 +102,11 @@ func TestStricterSettingsApplyToOpenConnections(t *testing.T) {
 		var current atomic.Pointer[certs.Store]
 		current.Store(c.before)
 		n := start(t, echoing, func(m *MuxConfig, _ *ServerConfig) {
-			m.Security = func() Security { return SecuredBy(current.Load())() }
+			m.Settings = settings(func() Security { return SecuredBy(current.Load()) })
 		})
-		caller := client(t, n, func(cfg *ClientConfig) { cfg.TLS = c.dial })
+		caller := client(t, n, func(cfg *ClientConfig) { cfg.Certs = outgoing(c.dial) })
 		apply := func() error { _, err := caller.Apply(t.Context(), "a", &ApplyRequest{}); return err }
-		raftConn, err := caller.dialer.Dial(t.Context(), ProtocolRaft, "a", 0)
+		raftConn, err := caller.cfg.Dial(t.Context(), ProtocolRaft, "a", 0)
 		if err := errors.Join(err, apply()); err != nil {
 			t.Fatal(err)
 		}

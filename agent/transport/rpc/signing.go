@@ -36,10 +36,7 @@ func (m *Mux) Signing() net.Listener { return m.signing }
 // DialSigning connects to a server's [Mux.Signing] listener. It verifies the server, and presents
 // no certificate.
 func (d Dialer) DialSigning(ctx context.Context, id string) (net.Conn, error) {
-	var c *tls.Config
-	if d.TLS != nil {
-		c = d.TLS().Clone()
-	}
+	c := d.Certs.Outgoing().Clone()
 	if c == nil {
 		return nil, errors.New("a certificate request requires TLS")
 	}
@@ -54,9 +51,17 @@ func (d Dialer) DialSigning(ctx context.Context, id string) (net.Conn, error) {
 		}
 		return nil
 	}
-	d.TLS = func() *tls.Config { return c }
+	d.Certs = signingCerts{d.Certs, c}
 	return d.Dial(ctx, protocolSign, id, 0)
 }
+
+// signingCerts replaces the outgoing configuration with that of a certificate request.
+type signingCerts struct {
+	Certificates
+	config *tls.Config
+}
+
+func (c signingCerts) Outgoing() *tls.Config { return c.config }
 
 // checkProtocol returns StatusAccepted if the connection may use protocol. Only a connection that
 // negotiated signingALPN may use protocolSign, and it may use nothing else. A peer with an

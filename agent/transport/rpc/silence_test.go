@@ -70,7 +70,7 @@ func TestSilentServer(t *testing.T) {
 		return ctx.Err()
 	}}, nil)
 	p := newProcess()
-	c := client(t, n, func(c *ClientConfig) { c.Dial = p.dial })
+	c := client(t, n, func(c *ClientConfig) { c.Net = p.dial })
 	if _, err := c.Apply(t.Context(), "a", &ApplyRequest{}); err != nil {
 		t.Fatal(err)
 	}

@@ -26,9 +26,9 @@ func farLink(t *testing.T, roundTrip time.Duration, h handler, test func(*testin
 		n := start(t, h, func(mc *MuxConfig, sc *ServerConfig) {
 			mc.Listener.Close()
 			mc.Listener, _ = server.Listen(0)
-			sc.Memory = func() memory.Limit { return smallServer }
+			sc.Memory = &memory.Detector{Configured: smallServer.Bytes}
 		})
-		test(t, client(t, n, func(cfg *ClientConfig) { cfg.Dial = agent.DialTCP }), network)
+		test(t, client(t, n, func(cfg *ClientConfig) { cfg.Net = agent.DialTCP }), network)
 	})
 }
 

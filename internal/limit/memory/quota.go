@@ -2,6 +2,7 @@ package memory
 
 import (
 	"fmt"
+	"net/netip"
 	"sync"
 
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -88,4 +89,20 @@ func (q *Quota) Usage() Usage {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return Usage{Bytes: q.used, Capacity: capacity, Refused: q.refused}
+}
+
+// TakeConnection charges a client's connection to the quota until done is called. It returns an
+// error if no memory is left for the connection.
+//
+// Connections from loopback addresses have their own share. Otherwise remote clients could lock out
+// the local clients that report the health of this node's instances.
+func (q *Quota) TakeConnection(protocol string, client netip.Addr) (done func(), err error) {
+	group := Group{Kind: protocol + " connections"}
+	if client.IsLoopback() {
+		group.Kind = "local " + group.Kind
+	}
+	if err := q.Take(group, ConnectionBytes); err != nil {
+		return nil, err
+	}
+	return func() { q.Return(group, ConnectionBytes) }, nil
 }

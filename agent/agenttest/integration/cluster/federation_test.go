@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"log/slog"
 	"net"
 	"strings"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/agent/transport/rpc/rpctest"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/internal/testenv"
 	"github.com/muster-sd/muster/kv/znode"
@@ -167,11 +169,9 @@ func TestRemoteServersAreUnprivileged(t *testing.T) {
 
 func testRemoteServersAreUnprivileged(t *testing.T) {
 	a := agenttest.Start(t)
-	c := rpc.NewClient(rpc.ClientConfig{
-		Dial: func(ctx context.Context, address string) (net.Conn, error) { return a.Dial(ctx, "tcp", address) },
-		ID:   "other", Remote: true, Cluster: func() [16]byte { return [16]byte{1} },
-		Resolve: func(string) (string, error) { return a.ServerAddr(), nil },
-	})
+	d := rpctest.Dialer("other", a.ServerAddr(), nil)
+	d.Cluster, d.Net = rpc.FixedCluster{1}, func(ctx context.Context, address string) (net.Conn, error) { return a.Dial(ctx, "tcp", address) }
+	c := rpc.NewClient(rpc.ClientConfig{Dialer: d, Remote: true, Logger: slog.New(slog.DiscardHandler)})
 	defer c.Close()
 	expect := func(what string, want mvcc.Code, call func() error) {
 		agenttest.Eventually(t, what, func() error {

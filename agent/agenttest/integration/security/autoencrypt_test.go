@@ -22,6 +22,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/agent/transport/rpc/rpctest"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/internal/testenv"
 )
@@ -142,7 +143,6 @@ func TestAutoEncryptGrantsOnlyAClientIdentity(t *testing.T) {
 	integration.AwaitLog(t, log, "Obtained an auto_encrypt certificate")
 	file := filepath.Join(dir, datadir.CertificateFile)
 	issued := integration.ClientTLS(t, ca, &certstest.Pair{Cert: file, Key: file})
-	resolve := func(string) (string, error) { return server.ServerAddr(), nil }
 
 	t.Run("protocols", func(t *testing.T) {
 		signing, oldSigning := integration.ClientTLS(t, ca, nil), integration.ClientTLS(t, ca, nil)
@@ -162,7 +162,7 @@ func TestAutoEncryptGrantsOnlyAClientIdentity(t *testing.T) {
 		} {
 			var accepted []byte
 			for protocol := byte(1); protocol <= 5; protocol++ {
-				d := rpc.Dialer{Resolve: resolve, TLS: func() *tls.Config { return c.config }}
+				d := rpctest.Dialer("", server.ServerAddr(), c.config)
 				if conn, err := d.Dial(t.Context(), protocol, server.NodeID(), time.Minute); err == nil {
 					accepted = append(accepted, protocol)
 					_ = conn.Close()
@@ -175,7 +175,7 @@ func TestAutoEncryptGrantsOnlyAClientIdentity(t *testing.T) {
 	})
 
 	t.Run("calls of servers", func(t *testing.T) {
-		client := rpc.NewClient(rpc.ClientConfig{ID: "x", Resolve: resolve, TLS: func() *tls.Config { return issued }})
+		client := rpctest.Client(rpctest.Dialer("x", server.ServerAddr(), issued))
 		defer client.Close()
 		command, err := state.Encode(&state.CreateCA{}, 1, mvcc.Origin{})
 		if err != nil {

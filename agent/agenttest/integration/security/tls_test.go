@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/agent/transport/rpc/rpctest"
 	"github.com/muster-sd/muster/internal/testenv"
 )
 
@@ -60,9 +61,7 @@ func TestOnlyServersAskForTheState(t *testing.T) {
 	a, _ := secured(t, ca, t.Output())
 	for name, want := range map[string]string{"client.dc1.consul": "requires a server certificate", "server.dc1.consul": ""} {
 		security := integration.ClientTLS(t, ca, ca.Issue(t, name))
-		client := rpc.NewClient(rpc.ClientConfig{
-			ID: name, Resolve: func(string) (string, error) { return a.ServerAddr(), nil }, TLS: func() *tls.Config { return security },
-		})
+		client := rpctest.Client(rpctest.Dialer(name, a.ServerAddr(), security))
 		size := 0
 		err := client.Query(t.Context(), a.NodeID(), &rpc.QueryRequest{Query: []byte{method.State.Number}}, func(r rpc.Reply) error {
 			size += len(r.Body)
@@ -126,9 +125,7 @@ func TestTLSRefusals(t *testing.T) {
 			if c.raft {
 				protocol = rpc.ProtocolRaft
 			}
-			conn, err := rpc.Dialer{
-				ID: "test", Resolve: func(string) (string, error) { return a.ServerAddr(), nil }, TLS: func() *tls.Config { return c.tls },
-			}.Dial(t.Context(), protocol, a.NodeID(), 0)
+			conn, err := rpctest.Dialer("test", a.ServerAddr(), c.tls).Dial(t.Context(), protocol, a.NodeID(), 0)
 			if err == nil {
 				_ = conn.Close()
 			}

@@ -93,7 +93,7 @@ func TestTruncatedStableStore(t *testing.T) {
 	if err := os.Truncate(path, int64(head.pages-1)*int64(pageSize)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(Options{Dir: dir, Logger: hclog.NewNullLogger()}); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "truncated") || !strings.Contains(err.Error(), path) {
+	if _, err := Open(complete(Options{Dir: dir, Logger: hclog.NewNullLogger()})); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "truncated") || !strings.Contains(err.Error(), path) {
 		t.Errorf("Open: %v", err)
 	}
 }

@@ -20,11 +20,11 @@ func TestMeasurementHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var calls atomic.Int64
 		responds := make(chan struct{})
-		s, err := Open(Options{Dir: dir, Reserve: testReserve, Logger: hclog.NewNullLogger(), DiskSpace: func(string) (Space, error) {
+		s, err := Open(complete(Options{Dir: dir, Reserve: testReserve, Logger: hclog.NewNullLogger(), DiskSpace: func(string) (Space, error) {
 			calls.Add(1)
 			<-responds
 			return Space{testReserve - 1, math.MaxInt64}, nil
-		}})
+		}}))
 		if err != nil {
 			t.Fatal(err)
 		}

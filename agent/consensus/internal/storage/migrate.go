@@ -59,10 +59,8 @@ func migrateLog(opts Options, stable *raftboltdb.BoltStore, old *legacyLog) (*ra
 		if err := old.copyOut(opts); err != nil {
 			return stable, err
 		}
-		if opts.Outdate != nil {
-			if err := opts.Outdate(); err != nil {
-				return stable, err
-			}
+		if err := opts.DataDir.Outdate(); err != nil {
+			return stable, err
 		}
 		if err := opts.walDir().beforeChange("record migration"); err != nil {
 			return stable, err
@@ -83,7 +81,7 @@ func migrateLog(opts Options, stable *raftboltdb.BoltStore, old *legacyLog) (*ra
 // copyOut creates the log directory and copies all entries into it.
 func (o *legacyLog) copyOut(opts Options) error {
 	directory := opts.walDir()
-	scanned, err := o.scan(opts.CheckEntry)
+	scanned, err := o.scan(opts.Machine.CheckEntry)
 	if err != nil {
 		return err
 	}

@@ -127,7 +127,7 @@ func reopenLog(t *testing.T, directory walDir) (log *walStore, entries []string,
 
 func TestOpenSyncsWhatACrashLeft(t *testing.T) {
 	disk := new(vfstest.Disk)
-	options := Options{Dir: t.TempDir(), FS: disk, Logger: hclog.NewNullLogger()}
+	options := complete(Options{Dir: t.TempDir(), FS: disk, Logger: hclog.NewNullLogger()})
 	s, err := Open(options)
 	if err != nil {
 		t.Fatal(err)

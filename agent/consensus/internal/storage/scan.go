@@ -15,7 +15,7 @@ import (
 // scan ends.
 type scan struct {
 	from uint64
-	// check is Options.CheckEntry. It may be nil.
+	// check validates a command; see Options.Machine. It is nil if the log is only inspected.
 	check func(data []byte) error
 
 	// first and last are the lowest and highest index in the log, or zero if it is empty. run is

@@ -121,9 +121,9 @@ type zeros struct{}
 func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
 func TestRunningSnapshotClaimsSpace(t *testing.T) {
-	s, err := Open(Options{Dir: t.TempDir(), Reserve: testReserve, Logger: hclog.NewNullLogger(), DiskSpace: func(string) (Space, error) {
+	s, err := Open(complete(Options{Dir: t.TempDir(), Reserve: testReserve, Logger: hclog.NewNullLogger(), DiskSpace: func(string) (Space, error) {
 		return Space{testReserve + 3*mebi, math.MaxInt64}, nil
-	}})
+	}}))
 	if err != nil {
 		t.Fatal(err)
 	}

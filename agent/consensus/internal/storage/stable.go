@@ -70,10 +70,8 @@ func initStable(dir string, initialize func() error) error {
 	if _, err := os.Stat(filepath.Join(dir, walDirName)); !errors.Is(err, os.ErrNotExist) {
 		return errors.Join(err, damaged(path, dir, fmt.Errorf("the file is missing, but there is a log (%s)", walDirName)))
 	}
-	if initialize != nil {
-		if err := initialize(); err != nil {
-			return fmt.Errorf("cannot initialize the Raft directory: %w", err)
-		}
+	if err := initialize(); err != nil {
+		return fmt.Errorf("cannot initialize the Raft directory: %w", err)
 	}
 	return createStable(dir, nil)
 }

@@ -16,6 +16,14 @@ import (
 	"github.com/muster-sd/muster/internal/sys/vfs"
 )
 
+// DataDir is the agent's data directory.
+type DataDir interface {
+	// Outdate marks the directory so that releases that keep the log in raft.db refuse to use it.
+	// They would otherwise find no log in that file, and treat the server as empty. Open calls Outdate
+	// before it records the log's move out of raft.db, which happens once for each Raft directory.
+	Outdate() error
+}
+
 // Options configures a [Store].
 type Options struct {
 	// Dir is the Raft directory. Empty keeps everything in memory.
@@ -29,19 +37,14 @@ type Options struct {
 	// FS is the file system through which the log files are written. If it is nil, the operating
 	// system's is used.
 	FS vfs.FS
-
-	// The function fields below may be nil.
-
-	// CheckEntry validates each command after the newest snapshot. Calls are concurrent.
-	CheckEntry func(data []byte) error
+	// Machine validates each command after the newest snapshot. Calls are concurrent.
+	Machine interface{ CheckEntry(data []byte) error }
+	DataDir DataDir
 	// Initialize is called before raft.db is created in an empty directory.
 	Initialize func() error
-	// Outdate is called before the log's move out of raft.db is recorded. It must make older
-	// releases refuse the directory, because they would not find the log.
-	Outdate func() error
-	// BeforeChange lets tests fail any change to the log files.
+	// BeforeChange, if it is not nil, lets tests fail any change to the log files.
 	BeforeChange func(change string) error
-	// DiskSpace replaces [DiskSpace] in tests.
+	// DiskSpace calls [DiskSpace], unless a test injects a fault.
 	DiskSpace func(dir string) (Space, error)
 }
 
@@ -69,10 +72,7 @@ func Open(opts Options) (*Store, error) {
 		s.Snapshots = &Snapshots{store: raft.NewInmemSnapshotStore()}
 		return s, nil
 	}
-	meter := &spaceMeter{diskSpace: DiskSpace}
-	if opts.DiskSpace != nil {
-		meter.diskSpace = opts.DiskSpace
-	}
+	meter := &spaceMeter{diskSpace: opts.DiskSpace}
 	s.guard = &spaceGuard{server: opts.Server, dir: s.dir, reserve: opts.Reserve, measure: meter.measure}
 	if err := s.open(opts); err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -95,7 +95,7 @@ func (s *Store) open(opts Options) error {
 	if err != nil {
 		return err
 	}
-	scanned, repair, err := opts.walDir().scan(s.dir, opts.CheckEntry)
+	scanned, repair, err := opts.walDir().scan(s.dir, opts.Machine.CheckEntry)
 	if err != nil {
 		return err
 	}
