@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/consensus/consensustest"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/gossip/wan"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/replica/replicatest"
 	"github.com/muster-sd/muster/agent/routing/forward"
@@ -114,7 +115,8 @@ func newLeader(t *testing.T) *Agent {
 	})
 	a.replica = replicatest.New(replica.Config{ID: a.id, Datacenter: "dc1", Machine: a.machine, Node: a.node, Hold: time.Second, Now: time.Now})
 	servers := forwardtest.New(forward.Config{ID: a.id, Datacenter: "dc1", Pool: noOthers{}, Hold: time.Second, Now: time.Now})
-	a.store = store.New(t.Context(), store.Config{Node: "n1", Replica: a.replica, Forward: servers, Remote: remote.Through(servers), Metrics: a.replica.Metrics})
+	gateway := remote.NewGateway(remote.Config{Datacenter: "dc1", Pool: noWAN{}})
+	a.store = store.New(t.Context(), store.Config{Node: "n1", Replica: a.replica, Forward: servers, Remote: gateway.Router, Metrics: a.replica.Metrics})
 	if _, err := a.node.Bootstrap(); err != nil {
 		t.Fatal(err)
 	}
@@ -132,3 +134,10 @@ func (noOthers) RTT(string) (time.Duration, bool) { return 0, false }
 func (noOthers) Leaving() bool                    { return false }
 func (noOthers) Expects(string) bool              { return false }
 func (noOthers) FollowsRecovery() bool            { return false }
+
+// noWAN is a WAN pool without other datacenters.
+type noWAN struct{}
+
+func (noWAN) Datacenters() []string                { return nil }
+func (noWAN) Servers(string) []wan.Server          { return nil }
+func (noWAN) Subscribe() (<-chan struct{}, func()) { return nil, func() {} }

@@ -180,7 +180,7 @@ func TestTracker(t *testing.T) {
 func TestTrackerAppliesChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tracker Tracker[string]
-		tracker.reset(t.Context(), nil)
+		tracker.reset(t.Context(), func() bool { return true })
 		expect := func(after time.Duration, want ...string) {
 			t.Helper()
 			time.Sleep(after)

@@ -18,7 +18,7 @@ import (
 )
 
 // Router sends each request to the datacenter that its options name. That datacenter checks the
-// request's ACL token. A nil Router knows no datacenters.
+// request's ACL token.
 //
 // Errors have the code [mvcc.NoPath] if the datacenter is unknown, [mvcc.Unreachable] if it is
 // down, and [mvcc.Timeout] if the outcome of a write is unknown.
@@ -115,16 +115,10 @@ func (r *Router) Call(ctx context.Context, o mvcc.ReadOptions, m method.Method, 
 // empty on a client agent that has never received the list from a server. The result must not be
 // modified.
 func (r *Router) Datacenters(ctx context.Context) []string {
-	if r == nil {
-		return nil
-	}
 	return r.next.known(ctx)
 }
 
 func (r *Router) send(ctx context.Context, req request, each func(rpc.Reply) error) error {
-	if r == nil {
-		return errNoPath
-	}
 	if err := r.Tokens.RejectRecovery(req.options.Token); err != nil {
 		return err
 	}

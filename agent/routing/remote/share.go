@@ -35,7 +35,7 @@ type poll struct {
 // shared, because a caller would have to wait for the next shared request, which costs a second WAN
 // round trip.
 func (r *Router) share(ctx context.Context, req request) (*response, error) {
-	if r == nil || req.options.Index == 0 {
+	if req.options.Index == 0 {
 		return r.fetch(ctx, req)
 	}
 	key := pollKey{req.options, string(req.body), req.sharing}

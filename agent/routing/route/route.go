@@ -29,7 +29,7 @@ var ErrSilent = errors.New("timed out waiting for snapshot data")
 // Router routes the calls of one method.
 type Router struct {
 	Servers *forward.Store
-	// Remote reaches other datacenters. It may be nil.
+	// Remote reaches other datacenters.
 	Remote *remote.Router
 	// Handler serves the method on this agent. It is nil on a client agent.
 	Handler method.Handler

@@ -98,7 +98,7 @@ func TestWhichSocketsLast(t *testing.T) {
 	}
 	dns := previous.DNSStreams[0].Addr().String()
 	packets, packetsErr := previous.DNSPackets[0].(*net.UDPConn).File()
-	streams, streamsErr := previous.DNSStreams[0].(*net.TCPListener).File()
+	streams, streamsErr := previous.DNSStreams[0].(*admitListener).Listener.(*net.TCPListener).File()
 	if err := errors.Join(packetsErr, streamsErr, previous.Close()); err != nil {
 		t.Fatal(err)
 	}

@@ -78,7 +78,7 @@ func forEachTLSPort(t *testing.T, test func(*testing.T, *memorySocket, *tlsListe
 			return s.HTTPS, err
 		},
 		"DNS": func(_ *Sockets, l net.Listener) ([]net.Listener, error) {
-			return []net.Listener{newDNSTLSLimit(0, security.Logger).secure(l, Config{SecureDNS: security})}, nil
+			return []net.Listener{newDNSTLSLimit(0, security.Logger).secure(l, Config{Files: NewFileBudget(0), SecureDNS: security})}, nil
 		},
 		"etcd": func(s *Sockets, l net.Listener) ([]net.Listener, error) {
 			s.Protocols = map[string]net.Listener{"etcd": l}
