@@ -18,7 +18,7 @@ type missingWatches struct {
 // waiterSet maps missing keys or prefixes to the readers that wait for them. It needs no lock,
 // because each change builds a new tree and installs it with a compare-and-swap.
 type waiterSet struct {
-	current atomic.Pointer[tree[waiters]]
+	current atomic.Pointer[tree]
 }
 
 // waiters describes the readers that wait for one missing key or prefix: the channel that they
@@ -52,16 +52,17 @@ func (g *waiterSet) add(key string) chan struct{} {
 		old := g.current.Load()
 		base := old
 		if base == nil {
-			base = &tree[waiters]{root: &node[waiters]{}}
+			base = &tree{root: &node{}}
 		}
 		next := waiters{listeners: 1}
 		if found := base.root.get(key); found != nil {
-			next.filled, next.listeners = found.row.filled, found.row.listeners+1
+			next = unwrap[waiters](found)
+			next.listeners++
 		} else {
 			next.filled = make(chan struct{})
 		}
 		edit := base.edit()
-		edit.set(key, next)
+		edit.set(key, leaf{row: next})
 		if g.current.CompareAndSwap(old, edit.commit()) {
 			return next.filled
 		}
@@ -74,12 +75,12 @@ func (g *waiterSet) remove(key string, filled chan struct{}) {
 	for {
 		old := g.current.Load()
 		found := old.root.get(key)
-		if found == nil || found.row.filled != filled {
+		if found == nil || unwrap[waiters](found).filled != filled {
 			return
 		}
 		edit := old.edit()
-		if found.row.listeners > 1 {
-			edit.set(key, waiters{filled, found.row.listeners - 1})
+		if listeners := unwrap[waiters](found).listeners; listeners > 1 {
+			edit.set(key, leaf{row: waiters{filled, listeners - 1}})
 		} else {
 			edit.remove(key)
 		}
@@ -100,7 +101,7 @@ func (g *waiterSet) wake(key string) {
 		edit := old.edit()
 		edit.remove(key)
 		if g.current.CompareAndSwap(old, edit.commit()) {
-			close(found.row.filled)
+			close(unwrap[waiters](found).filled)
 			return
 		}
 	}
@@ -117,7 +118,7 @@ func (a *missingWatches) notify(version uint64, created []string) {
 			a.keys.wake(key)
 		}
 		if prefixes := a.prefixes.current.Load(); prefixes != nil {
-			prefixes.root.path(key, func(v *value[waiters]) bool {
+			prefixes.root.path(key, func(v *value) bool {
 				a.prefixes.wake(v.key)
 				return true
 			})

@@ -8,15 +8,15 @@ import (
 // Diff yields the rows below a prefix that were created, replaced or deleted since old, as pairs of the
 // old and the new row. A missing row is the zero value. If the maps are versions of each other, the cost
 // depends only on the number of changes.
-func (m Map[V]) Diff(old Map[V], prefix string) iter.Seq2[V, V] {
+func (m Map[V]) Diff[K ~string](old Map[V], prefix K) iter.Seq2[V, V] {
 	return func(yield func(before, after V) bool) {
 		var none V
 		was, is := old.tree.root, m.tree.root
-		_ = is.unshared(was, "", prefix, func(v *value[leaf]) bool {
+		_ = is.unshared(was, "", string(prefix), func(v *value) bool {
 			previous := was.get(v.key)
 			before, _ := rowOf[V](previous)
 			return previous == v || yield(before, unwrap[V](v))
-		}) && was.unshared(is, "", prefix, func(v *value[leaf]) bool {
+		}) && was.unshared(is, "", string(prefix), func(v *value) bool {
 			return is.get(v.key) != nil || yield(unwrap[V](v), none)
 		})
 	}
@@ -25,7 +25,7 @@ func (m Map[V]) Diff(old Map[V], prefix string) iter.Seq2[V, V] {
 // unshared is like [node.each], but skips keys that do not begin with prefix. It also skips
 // subtrees that are shared with the tree whose root is other, because they cannot contain a change.
 // path is the concatenation of the prefixes of n's ancestors.
-func (n *node[V]) unshared(other *node[V], path, prefix string, yield func(*value[V]) bool) bool {
+func (n *node) unshared(other *node, path, prefix string, yield func(*value) bool) bool {
 	path += n.prefix()
 	inside := strings.HasPrefix(path, prefix)
 	if (!inside && !strings.HasPrefix(prefix, path)) || other.below(path) == n {

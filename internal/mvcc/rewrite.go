@@ -13,13 +13,13 @@ type Rewrite[V any] struct {
 	key    string
 	below  bool
 	change func(V) V
-	done   map[*node[leaf]]*node[leaf]
+	done   map[*node]*node
 }
 
 // NewRewrite returns a Rewrite that applies change to the row of key. If below is true, it applies
 // change to the rows of all keys that begin with key.
 func NewRewrite[V any](key string, below bool, change func(V) V) *Rewrite[V] {
-	return &Rewrite[V]{key, below, change, map[*node[leaf]]*node[leaf]{}}
+	return &Rewrite[V]{key, below, change, map[*node]*node{}}
 }
 
 // Map returns a copy of m in which the selected rows have been replaced.
@@ -30,20 +30,20 @@ func (r *Rewrite[V]) Map(m Map[V]) Map[V] {
 	}
 	t := *m.tree
 	t.root = root
-	return Map[V]{tree: &t}
+	return Map[V]{&t}
 }
 
 // node returns the rewritten version of n, or n itself if nothing below it changes. rest is the
 // part of r.key that remains to be matched below n.
-func (r *Rewrite[V]) node(n *node[leaf], rest string) *node[leaf] {
+func (r *Rewrite[V]) node(n *node, rest string) *node {
 	if now, ok := r.done[n]; ok {
 		return now
 	}
-	now := &node[leaf]{version: n.version, text: n.text, value: n.value, children: slices.Clone(n.children)}
+	now := &node{version: n.version, text: n.text, value: n.value, children: slices.Clone(n.children)}
 	changed := false
 	if rest == "" && n.value != nil {
 		changed = true
-		now.value = &value[leaf]{key: n.value.key, row: leaf{r.change(unwrap[V](n.value)), n.value.row.stamp}}
+		now.value = &value{key: n.value.key, row: leaf{r.change(unwrap[V](n.value)), n.value.row.stamp}}
 	}
 	for i, old := range n.children {
 		left, further := "", r.below

@@ -6,29 +6,29 @@ import (
 )
 
 // From yields the rows whose keys are start or greater, in key order.
-func (m Map[V]) From(start string) iter.Seq2[string, V] {
+func (m Map[V]) From[K ~string](start K) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
-		m.tree.root.from(start, func(v *value[leaf]) bool { return yield(v.key, unwrap[V](v)) })
+		m.tree.root.from(string(start), func(v *value) bool { return yield(v.key, unwrap[V](v)) })
 	}
 }
 
 // WatchPrefix adds all keys that begin with prefix to w, without reading them.
-func (m Map[V]) WatchPrefix(prefix string, w *Watch) {
-	m.Prefix(prefix, w)(func(string, V) bool { return false })
-}
+func (m Map[V]) WatchPrefix[K ~string](prefix K, w *Watch) { m.tree.watchBelow(string(prefix), w) }
 
 // Peek returns the transaction's current rows. The map is valid until the next change,
 // and must not be watched.
-func (t *Txn[V]) Peek() Map[V] {
+func (t *Txn[V]) Peek() Map[V] { return Map[V]{t.draft.peek()} }
+
+func (t *draft) peek() *tree {
 	if t.edit == nil {
-		return Map[V]{tree: t.base}
+		return t.base
 	}
-	return Map[V]{tree: &t.edit.tree}
+	return &t.edit.tree
 }
 
 // from yields the values in n's subtree in key order, but skips the keys whose remainder below n is
 // less than start.
-func (n *node[V]) from(start string, yield func(*value[V]) bool) bool {
+func (n *node) from(start string, yield func(*value) bool) bool {
 	if start == "" {
 		return n.each(yield)
 	}

@@ -8,8 +8,8 @@ import (
 // tree is an immutable radix tree. Each edge represents one or more bytes of a key, and the edges
 // of siblings differ in their first byte. A change copies the nodes on the path from the root to
 // the key, and shares all other nodes with the previous version.
-type tree[V any] struct {
-	root *node[V]
+type tree struct {
+	root *node
 	size int
 	// version is higher than the version of every tree that this tree was derived from. A
 	// transaction marks the nodes that it creates with its version, so that it knows which nodes it
@@ -21,7 +21,7 @@ type tree[V any] struct {
 
 // node is the subtree of the keys that share a prefix. Once the transaction that created a node has
 // committed, only the node's notifier can change.
-type node[V any] struct {
+type node struct {
 	// notifier fires when this node, its value or any node below it is replaced.
 	notifier notifier
 	version  uint64
@@ -29,21 +29,21 @@ type node[V any] struct {
 	// the node share this string. Storing a label next to each child pointer would instead double
 	// the size of children. Copying a node takes 64 bytes, plus 8 bytes for each child.
 	text     string
-	value    *value[V]  // the key that ends at this node, or nil
-	children []*node[V] // ordered by label
+	value    *value  // the key that ends at this node, or nil
+	children []*node // ordered by label
 }
 
 // prefix returns the bytes that n adds to the key of its parent.
-func (n *node[V]) prefix() string { return n.text[:len(n.text)-len(n.children)] }
+func (n *node) prefix() string { return n.text[:len(n.text)-len(n.children)] }
 
 // labels returns the first byte of each child's prefix.
-func (n *node[V]) labels() string { return n.text[len(n.text)-len(n.children):] }
+func (n *node) labels() string { return n.text[len(n.text)-len(n.children):] }
 
 // value is a key together with its row. It is immutable, except for its notifier.
-type value[V any] struct {
+type value struct {
 	notifier notifier // fires when the value is replaced or removed
 	key      string
-	row      V
+	row      leaf
 }
 
 // Sizes of a node and an edge on 64-bit platforms.
@@ -52,11 +52,11 @@ const (
 	edgeBytes = 8
 )
 
-func newTree[V any]() *tree[V] { return &tree[V]{root: &node[V]{}, missing: &missingWatches{}} }
+func newTree() *tree { return &tree{root: &node{}, missing: &missingWatches{}} }
 
 // find returns the child whose prefix begins with the byte label, and its position in n.children.
 // It returns a nil child if there is none.
-func (n *node[V]) find(label byte) (at int, child *node[V]) {
+func (n *node) find(label byte) (at int, child *node) {
 	if at = strings.IndexByte(n.labels(), label); at < 0 {
 		return 0, nil
 	}
@@ -64,7 +64,7 @@ func (n *node[V]) find(label byte) (at int, child *node[V]) {
 }
 
 // rank returns how many children of n have a prefix whose first byte is less than label.
-func (n *node[V]) rank(label byte) (at int) {
+func (n *node) rank(label byte) (at int) {
 	for labels := n.labels(); at < len(labels) && labels[at] < label; {
 		at++
 	}
@@ -73,7 +73,7 @@ func (n *node[V]) rank(label byte) (at int) {
 
 // get returns the value of key, or nil if there is none. n must be a root: get follows
 // only the labels, and compares the whole key at the end.
-func (n *node[V]) get(key string) *value[V] {
+func (n *node) get(key string) *value {
 	for i := 0; i < len(key); i += len(n.prefix()) {
 		if _, n = n.find(key[i]); n == nil {
 			return nil
@@ -87,7 +87,7 @@ func (n *node[V]) get(key string) *value[V] {
 
 // below returns the root of the subtree that holds all keys that begin with prefix, or nil if there
 // is no such key.
-func (n *node[V]) below(prefix string) *node[V] {
+func (n *node) below(prefix string) *node {
 	for prefix != "" {
 		if _, n = n.find(prefix[0]); n == nil || strings.HasPrefix(n.prefix(), prefix) {
 			return n
@@ -102,7 +102,7 @@ func (n *node[V]) below(prefix string) *node[V] {
 
 // each yields the values in n's subtree in key order. It stops and returns false if yield returns
 // false.
-func (n *node[V]) each(yield func(*value[V]) bool) bool {
+func (n *node) each(yield func(*value) bool) bool {
 	if n.value != nil && !yield(n.value) {
 		return false
 	}
@@ -115,7 +115,7 @@ func (n *node[V]) each(yield func(*value[V]) bool) bool {
 }
 
 // path yields the values whose keys are prefixes of key, shortest first.
-func (n *node[V]) path(key string, yield func(*value[V]) bool) {
+func (n *node) path(key string, yield func(*value) bool) {
 	for {
 		if (n.value != nil && !yield(n.value)) || key == "" {
 			return
@@ -128,35 +128,35 @@ func (n *node[V]) path(key string, yield func(*value[V]) bool) {
 }
 
 // edit builds the next version of a tree.
-type edit[V any] struct {
-	tree[V]
+type edit struct {
+	tree
 	replaced []*notifier
 	copied   int      // bytes of nodes copied since the last journal entry
 	created  []string // keys that the edit has added
 }
 
-func (t *tree[V]) edit() *edit[V] {
-	return &edit[V]{tree: tree[V]{root: t.root, size: t.size, version: t.version + 1, missing: t.missing}}
+func (t *tree) edit() *edit {
+	return &edit{tree: tree{root: t.root, size: t.size, version: t.version + 1, missing: t.missing}}
 }
 
 // own returns a version of n that the edit may modify: n itself if this edit created it, and
 // otherwise a copy. The copy has capacity for the given number of additional children.
-func (e *edit[V]) own(n *node[V], more int) *node[V] {
+func (e *edit) own(n *node, more int) *node {
 	if n.version == e.version {
 		return n
 	}
 	e.replaced = append(e.replaced, &n.notifier)
 	e.copied += nodeBytes + edgeBytes*cap(n.children)
-	owned := &node[V]{version: e.version, text: n.text, value: n.value}
+	owned := &node{version: e.version, text: n.text, value: n.value}
 	if len(n.children)+more > 0 {
-		owned.children = append(make([]*node[V], 0, len(n.children)+more), n.children...)
+		owned.children = append(make([]*node, 0, len(n.children)+more), n.children...)
 	}
 	return owned
 }
 
 // set stores row under key, and returns the previous value or nil.
-func (e *edit[V]) set(key string, row V) (old *value[V]) {
-	e.root, old = e.insert(e.root, key, &value[V]{key: key, row: row})
+func (e *edit) set(key string, row leaf) (old *value) {
+	e.root, old = e.insert(e.root, key, &value{key: key, row: row})
 	if old == nil {
 		e.size++
 		e.created = append(e.created, key)
@@ -166,7 +166,7 @@ func (e *edit[V]) set(key string, row V) (old *value[V]) {
 
 // insert stores v in the subtree of n, where rest is the part of v's key below n. It returns the
 // node that replaces n, and the previous value or nil.
-func (e *edit[V]) insert(n *node[V], rest string, v *value[V]) (now *node[V], old *value[V]) {
+func (e *edit) insert(n *node, rest string, v *value) (now *node, old *value) {
 	if rest == "" {
 		if old = n.value; old != nil {
 			e.replaced = append(e.replaced, &old.notifier)
@@ -178,7 +178,7 @@ func (e *edit[V]) insert(n *node[V], rest string, v *value[V]) (now *node[V], ol
 	at, child := n.find(rest[0])
 	if child == nil {
 		now = e.own(n, 1)
-		e.add(now, &node[V]{version: e.version, text: rest, value: v})
+		e.add(now, &node{version: e.version, text: rest, value: v})
 		return now, nil
 	}
 	common := commonPrefix(rest, child.prefix())
@@ -194,22 +194,22 @@ func (e *edit[V]) insert(n *node[V], rest string, v *value[V]) (now *node[V], ol
 
 // split inserts v where its remaining key, rest, matches only the first common bytes of n's prefix.
 // It splits n at that point, and returns the new upper node.
-func (e *edit[V]) split(n *node[V], common int, rest string, v *value[V]) *node[V] {
+func (e *edit) split(n *node, common int, rest string, v *value) *node {
 	lower := e.own(n, 0)
 	// The new upper node has the common prefix, and lower as its only child so far. Its text
 	// therefore ends with one more byte, which is the first byte of lower's remaining prefix.
-	upper := &node[V]{version: e.version, text: lower.text[:common+1], children: append(make([]*node[V], 0, 2), lower)}
+	upper := &node{version: e.version, text: lower.text[:common+1], children: append(make([]*node, 0, 2), lower)}
 	lower.text = lower.text[common:]
 	if rest = rest[common:]; rest == "" {
 		upper.value = v
 		return upper
 	}
-	e.add(upper, &node[V]{version: e.version, text: rest, value: v})
+	e.add(upper, &node{version: e.version, text: rest, value: v})
 	return upper
 }
 
 // add inserts child into n. The edit must own n; see [edit.own].
-func (e *edit[V]) add(n, child *node[V]) {
+func (e *edit) add(n, child *node) {
 	at := n.rank(child.text[0])
 	label := len(n.prefix()) + at
 	e.copied += len(n.text)
@@ -218,7 +218,7 @@ func (e *edit[V]) add(n, child *node[V]) {
 }
 
 // drop removes the child at a position from n. The edit must own n; see [edit.own].
-func (e *edit[V]) drop(n *node[V], at int) {
+func (e *edit) drop(n *node, at int) {
 	label := len(n.prefix()) + at
 	e.copied += len(n.text)
 	n.text = n.text[:label] + n.text[label+1:]
@@ -226,7 +226,7 @@ func (e *edit[V]) drop(n *node[V], at int) {
 }
 
 // remove removes the row of key and returns its value, or nil.
-func (e *edit[V]) remove(key string) *value[V] {
+func (e *edit) remove(key string) *value {
 	now, old := e.removeBelow(e.root, key)
 	if old == nil {
 		return nil
@@ -239,7 +239,7 @@ func (e *edit[V]) remove(key string) *value[V] {
 // removeBelow removes a key from the subtree of n, where rest is the part of the key below n. It
 // returns the node that replaces n, and the removed value or nil. If the subtree becomes empty, the
 // returned node has neither a value nor children.
-func (e *edit[V]) removeBelow(n *node[V], rest string) (now *node[V], old *value[V]) {
+func (e *edit) removeBelow(n *node, rest string) (now *node, old *value) {
 	if rest == "" {
 		if n.value == nil {
 			return n, nil
@@ -270,7 +270,7 @@ func (e *edit[V]) removeBelow(n *node[V], rest string) (now *node[V], old *value
 
 // join merges n with its only child, unless n has a value or is the root. It does nothing if n has
 // several children or none. The edit must own n.
-func (e *edit[V]) join(n *node[V]) {
+func (e *edit) join(n *node) {
 	if n.value != nil || len(n.children) != 1 || n.prefix() == "" {
 		return
 	}
@@ -285,7 +285,7 @@ func (e *edit[V]) join(n *node[V]) {
 
 // commit returns the next version of the tree. The edit remains usable, and later changes do not
 // affect the returned tree.
-func (e *edit[V]) commit() *tree[V] {
+func (e *edit) commit() *tree {
 	t := e.tree
 	e.version++
 	return &t
@@ -293,7 +293,7 @@ func (e *edit[V]) commit() *tree[V] {
 
 // notify wakes the watchers of the nodes and values that the edit replaced, and the readers that
 // wait for a key that it created. Call it after commit.
-func (e *edit[V]) notify() {
+func (e *edit) notify() {
 	for _, b := range e.replaced {
 		b.fire()
 	}

@@ -12,9 +12,9 @@ import (
 // committed or discarded. Earlier versions of the tree must not change.
 func TestTreeAgainstMap(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	now, model := newTree[int](), map[string]int{}
+	now, model := newTree(), map[string]int{}
 	type version struct {
-		tree *tree[int]
+		tree *tree
 		want map[string]int
 	}
 	var kept []version
@@ -26,11 +26,11 @@ func TestTreeAgainstMap(t *testing.T) {
 		for range 1 + random.IntN(6) {
 			key := randomKey(random)
 			want, exists := next[key]
-			if v := e.root.get(key); exists != (v != nil) || exists && v.row != want {
+			if v := e.root.get(key); exists != (v != nil) || exists && v.row.row != want {
 				t.Fatalf("step %d: get(%q) = %v, want %d, %t", step, key, v, want, exists)
 			}
 			if random.IntN(2) == 0 {
-				e.set(key, step)
+				e.set(key, leaf{row: step})
 				next[key] = step
 			} else {
 				old := e.remove(key)
@@ -63,12 +63,12 @@ func randomKey(r *rand.Rand) string {
 	return string(b)
 }
 
-func checkTree(t *testing.T, got *tree[int], want map[string]int) {
+func checkTree(t *testing.T, got *tree, want map[string]int) {
 	t.Helper()
 	var keys []string
-	got.root.each(func(v *value[int]) bool {
-		if row, ok := want[v.key]; !ok || row != v.row {
-			t.Fatalf("%q holds %d, want %d", v.key, v.row, row)
+	got.root.each(func(v *value) bool {
+		if row, ok := want[v.key]; !ok || row != v.row.row {
+			t.Fatalf("%q holds %d, want %d", v.key, v.row.row, row)
 		}
 		keys = append(keys, v.key)
 		return true
@@ -81,7 +81,7 @@ func checkTree(t *testing.T, got *tree[int], want map[string]int) {
 
 // checkNode fails the test if the subtree of n has a node that should have been merged with its
 // child or removed.
-func checkNode(t *testing.T, n *node[int], root bool) {
+func checkNode(t *testing.T, n *node, root bool) {
 	t.Helper()
 	if !root && (n.prefix() == "" || n.value == nil && len(n.children) < 2) {
 		t.Fatalf("a node %q has no value and %d edges", n.prefix(), len(n.children))
@@ -113,9 +113,9 @@ func TestBellWakesAll(t *testing.T) {
 
 // A tree must allocate no channels while it has no listeners.
 func TestBellsAreFreeUntilHeard(t *testing.T) {
-	e := newTree[int]().edit()
+	e := newTree().edit()
 	for i := range 100 {
-		e.set(fmt.Sprintf("key-%d", i), i)
+		e.set(fmt.Sprintf("key-%d", i), leaf{row: i})
 	}
 	tree := e.commit()
 	e.notify()
