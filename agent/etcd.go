@@ -6,7 +6,6 @@ import (
 	"io"
 
 	"github.com/muster-sd/muster/agent/cluster/snapshots"
-	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/agent/state"
@@ -23,16 +22,12 @@ func serveEtcd(p protocol, local *replica.Store, archives *snapshots.Manager) {
 	if len(port.listeners) == 0 {
 		return
 	}
-	backend := etcdBackend{p.store, local.Node, archives, p.servers}
+	backend := etcdBackend{p.store, local, archives, p}
 	front := etcdapi.Config{
 		Listeners: port.listeners, Budget: p.budget, Store: backend, Cluster: backend, NodeID: p.members.ID, NodeName: c.NodeName,
 		QuotaBytes: c.Etcd.QuotaBytes, MaxRequestBytes: c.Etcd.MaxRequestBytes, MaxTxnOps: c.Etcd.MaxTxnOps,
 		ProgressNotifyInterval: c.Etcd.ProgressNotifyInterval,
-		Local:                  backend.local,
-		Full:                   func() bool { return local.Machine.View().Bytes() >= local.Ceiling() },
-
-		ACLEnabled: c.ACL.Enabled, Token: p.awaitToken, Denied: port.denied, Audit: p.audit, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
-		Failed: func(client string, err error) { p.incidents.ProtocolFailed("etcd", client, err) },
+		ACLEnabled:             c.ACL.Enabled, Tokens: p, Port: port, Audit: p.audit, Logger: port.logger,
 	}
 	port.serve = func(ctx context.Context) error { return etcdapi.Serve(ctx, front) }
 }
@@ -40,9 +35,9 @@ func serveEtcd(p protocol, local *replica.Store, archives *snapshots.Manager) {
 // etcdBackend implements [etcdapi.Store] and [etcdapi.Cluster].
 type etcdBackend struct {
 	*store.Store
-	node     *consensus.Node
+	replica  *replica.Store
 	archives *snapshots.Manager
-	servers  func() []protocolServer
+	protocol protocol
 }
 
 func (b etcdBackend) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (*etcd.Result, error) {
@@ -87,7 +82,9 @@ func (b etcdBackend) Table(ctx context.Context, mode mvcc.Mode, w *mvcc.Watch) (
 	return view.Etcd, nil
 }
 
-func (b etcdBackend) local() (*etcd.Table, error) {
+func (b etcdBackend) Full() bool { return b.replica.Machine.View().Bytes() >= b.replica.Ceiling() }
+
+func (b etcdBackend) LocalTable() (*etcd.Table, error) {
 	table := b.Latest().Etcd
 	if table.Importing() {
 		return nil, imports.ErrInProgress
@@ -104,7 +101,7 @@ func (b etcdBackend) ID() uint64 {
 	return binary.BigEndian.Uint64(id[:])
 }
 
-func (b etcdBackend) Term() uint64 { return b.node.Term() }
+func (b etcdBackend) Term() uint64 { return b.replica.Node.Term() }
 
 // Leader returns the node ID of the leader. It reports no leader while this server lags behind the
 // leader's log, so that clients that require a leader move to another server.
@@ -112,16 +109,16 @@ func (b etcdBackend) Leader() (string, bool) {
 	if b.Behind() != nil {
 		return "", false
 	}
-	return b.node.Leader()
+	return b.replica.Node.Leader()
 }
 
 func (b etcdBackend) Indexes() (committed, applied uint64) {
-	stats := b.node.Stats()
+	stats := b.replica.Node.Stats()
 	return stats.CommitIndex, stats.AppliedIndex
 }
 
 func (b etcdBackend) Members() (members []etcdapi.Member) {
-	for _, s := range b.servers() {
+	for _, s := range b.protocol.servers() {
 		m := etcdapi.Member{NodeID: s.ID, Name: s.Name, PeerURL: "http://" + s.PeerAddr, Advertised: s.EtcdURLs}
 		if s.ClientAddr != "" && s.TLS {
 			m.ClientURL = "https://" + s.ClientAddr

@@ -19,9 +19,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/diagnose/consumers"
+	"github.com/muster-sd/muster/agent/diagnose/doctor"
+	"github.com/muster-sd/muster/agent/diagnose/explain"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/internal/testenv"
 	"github.com/muster-sd/muster/internal/testenv/bubble"
@@ -110,9 +115,13 @@ func (unmeasured) RequestFailed(int) {}
 func newModel(t *testing.T) *model {
 	t.Helper()
 	b := newLeader(t)
+	running := new(config.Running)
+	running.Store(new(config.Config))
 	// Pass empty stand-ins for the dependencies of the HTTP API that these reads do not use.
 	h, err := api.New(api.Deps{Config: api.Config{Datacenter: "dc1", NodeName: "n0"}, Store: b.store,
 		Status: struct{ apitype.Status }{}, Local: struct{ api.Local }{}, Agent: struct{ api.Agent }{},
+		Settings: running, Consumers: consumers.NewTable(nil), Incidents: new(doctor.Incidents), Why: new(explain.Explainer),
+		Budget:    memory.NewAgentBudget(func() memory.Limit { return memory.None }),
 		Telemetry: unmeasured{}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)

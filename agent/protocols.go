@@ -30,7 +30,8 @@ type protocol struct {
 // client agent at most relays the connections.
 func serves(c *config.Config, p *config.Protocol) bool { return c.Server && len(p.Addrs) > 0 }
 
-func (p protocol) awaitToken(secret string, conn *tls.ConnectionState) (string, error) {
+// Token is like token, and waits for the primary datacenter if necessary.
+func (p protocol) Token(secret string, conn *tls.ConnectionState) (string, error) {
 	return p.token(secret, conn, true)
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
@@ -17,7 +16,7 @@ import (
 // reloader applies a new configuration to the components of a running agent.
 type reloader struct {
 	started *config.Config
-	running atomic.Pointer[config.Config] // the configuration that was applied last
+	running config.Running
 
 	// fallible holds the reload steps that can reject a configuration. A step that fails must leave
 	// its component unchanged.

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"crypto/tls"
 	"net"
 	"net/netip"
@@ -15,16 +14,14 @@ import (
 	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/health/shared"
-	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // newSharedMember returns the component with which a server takes part in a shared node, which is a
 // catalog node whose instances can be registered at any server. Every server has this component,
 // because a reload can set shared_node.
-func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.Store, r *replica.Store, st *store.Store, own *local.Registry) *sharednode.Member {
+func newSharedMember(p *process, n *identity, servers *forward.Store, r *replica.Store, st *store.Store, own *local.Registry) *sharednode.Member {
 	c, logger := p.config, p.componentLogger("shared_node")
 	// Set CurrentTLS even if checks have no TLS configuration. With CurrentTLS set, a check creates
 	// a new network client for each execution, instead of keeping one in memory between executions.
@@ -32,26 +29,14 @@ func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.S
 	if c.AgentTLSForChecks {
 		options.CurrentTLS = n.certs.Checks
 	}
-	guard := &sharednode.Guard{
-		Address: c.AdvertiseAddr, Listeners: listenAddrs(c), Interfaces: net.InterfaceAddrs,
-		Allowed: func() []netip.Prefix { return p.reload.running.Load().SharedCheckNetworks },
-	}
+	guard := &sharednode.Guard{Address: c.AdvertiseAddr, Listeners: listenAddrs(c), Interfaces: net.InterfaceAddrs, Settings: &p.reload.running}
 	options.Permit = guard.Permit
 	options.Ports, options.Prober = p.listeners, p.prober
 	return sharednode.New(sharednode.Config{
-		Node: func() string { return p.reload.running.Load().SharedNode },
-		Self: shared.Member{ID: n.id, Name: c.NodeName}, Address: c.AdvertiseAddr,
-		Own: own, Replica: r, Apply: st.Apply, Call: servers.Call,
-		DNSReads: func(node string) bool {
-			if n.access.rights == nil {
-				return true
-			}
-			caller, err := n.access.rights.Authorizer(g.machine.View(), n.access.tokens.DNS())
-			return err == nil && caller.Decide(acl.Node, node, acl.Read).Allowed
-		},
+		Settings: &p.reload.running, Self: shared.Member{ID: n.id, Name: c.NodeName}, Address: c.AdvertiseAddr,
+		Own: own, Replica: r, Store: st, Servers: servers, Enforcer: n.access.rights, Tokens: n.access.tokens,
 		CheckOptions: options, FileLimit: config.FileLimit(), MemoryLimit: p.memory.Limit().Bytes, OutputInterval: c.CheckUpdateInterval,
-		DiscardOutput: func() bool { return p.reload.running.Load().DiscardCheckOutput },
-		CheckRan:      p.telemetry.CheckRan, Count: p.telemetry.CountOfNode, Logger: logger,
+		Metrics: p.telemetry, Logger: logger,
 	})
 }
 
@@ -72,14 +57,8 @@ func listenAddrs(c *config.Config) []netip.AddrPort {
 // their TTL checks.
 func newSharedTimers(p *process, r *replica.Store) *sharednode.Timers {
 	return &sharednode.Timers{
-		View: r.Machine.View, Leading: r.Node.Leading, OutputInterval: p.config.CheckUpdateInterval, Logger: p.componentLogger("shared_node"),
-		HasLeader: func() bool {
-			_, ok := r.Node.Leader()
-			return ok
-		},
-		Apply: func(ctx context.Context, cause string, cmd any) error {
-			return r.ApplyOwn(ctx, mvcc.WriteOptions{Origin: mvcc.Origin{Node: p.config.NodeName, Endpoint: cause}}, cmd)
-		},
+		NodeName: p.config.NodeName, Machine: r.Machine, Raft: r.Node, Replica: r,
+		OutputInterval: p.config.CheckUpdateInterval, Logger: p.componentLogger("shared_node"),
 	}
 }
 
@@ -87,7 +66,7 @@ func newSharedTimers(p *process, r *replica.Store) *sharednode.Timers {
 func setSharedGauges(p *process, v *state.View, m *sharednode.Member) {
 	for _, n := range v.Shared.Nodes(nil) {
 		running := 0
-		if catalog.SameName(n.Name, p.reload.running.Load().SharedNode) {
+		if catalog.SameName(n.Name, p.reload.running.SharedNode()) {
 			running = m.Running()
 		}
 		p.telemetry.SetOfNode("muster.shared.instances", n.Name, n.Instances)

@@ -5,9 +5,7 @@ import (
 	"math"
 	"net/http"
 	"slices"
-	"strings"
 
-	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -50,7 +48,7 @@ func coordinateDatacenters(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	known, err := c.serverCoordinates()
+	known, err := c.h.Federation.Coordinates(c.r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -68,24 +66,6 @@ func coordinateDatacenters(c *call) (any, error) {
 		}
 	}
 	return out, nil
-}
-
-// serverCoordinates returns the WAN coordinates of the servers in all datacenters. If the agent has
-// no [Federation], it returns the LAN coordinates of the local servers instead.
-func (c *call) serverCoordinates() ([]apitype.DatacenterCoordinates, error) {
-	if c.h.Federation != nil {
-		return c.h.Federation.Coordinates(c.r.Context())
-	}
-	known, _, err := read[[]*catalog.Coordinate](c, mvcc.ReadOptions{Token: c.token(), Mode: mvcc.Stale}, &catalog.Coordinates{})
-	local, origin := apitype.DatacenterCoordinates{Datacenter: c.h.Config.Datacenter}, originCoordinate()
-	for _, m := range c.h.Agent.MembersWAN() {
-		at := catalog.Coordinate{Node: strings.TrimSuffix(m.Name, "."+m.Tags["dc"]), Error: origin.Error, Height: origin.Height}
-		if i := slices.IndexFunc(known, func(k *catalog.Coordinate) bool { return k.Node == at.Node }); i >= 0 {
-			at = *known[i]
-		}
-		local.Servers = append(local.Servers, at)
-	}
-	return []apitype.DatacenterCoordinates{local}, err
 }
 
 // originCoordinate returns the coordinate of an agent that has not measured any round trip yet: the

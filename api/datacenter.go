@@ -30,7 +30,7 @@ func (c *call) targetDatacenter() string {
 
 // checkDatacenter fails unless the request's datacenter is the local one or is reachable.
 func (c *call) checkDatacenter() error {
-	if c.h.Remote == nil || !c.isRemote() {
+	if !c.isRemote() {
 		return mvcc.CheckDatacenter(c.datacenter(), c.h.Config.Datacenter)
 	}
 	_, err := c.h.Status.Leader(c.r.Context(), c.datacenter())
@@ -65,7 +65,7 @@ func (c *call) reader(o mvcc.ReadOptions) apitype.Reader {
 	case c.route.caching == cacheNone || !c.h.Config.UseCache || !c.has("cached") || o.AsOf.Asked():
 	case !c.isRemote():
 		return c.despiteRateLimit(fallbackReader{c.h.Store, c.control, &c.h.outage})
-	case c.route.caching == cacheRefreshed && c.h.Remote != nil:
+	case c.route.caching == cacheRefreshed:
 		return remoteCache{c}
 	}
 	return c.withFallback(c.h.Store, o)

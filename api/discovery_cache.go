@@ -11,20 +11,13 @@ import (
 // agentDiscoveryCache reports the agent's stale discovery results and its held instances (see
 // [HeldInstance]). It works without a server.
 func agentDiscoveryCache(c *call) (any, error) {
-	status := c.h.discoveryCache()
+	status := c.h.Why.DiscoveryCache()
 	held, err := c.readableHeld(status.Held)
 	if err != nil {
 		return nil, err
 	}
 	status.Held = append([]apitype.HeldInstance{}, held...)
 	return status, nil
-}
-
-func (h *Handler) discoveryCache() apitype.DiscoveryCache {
-	if h.DiscoveryCache == nil {
-		return apitype.DiscoveryCache{}
-	}
-	return h.DiscoveryCache()
 }
 
 // heldOf returns each [HeldInstance] of a service that the caller may read.
@@ -35,7 +28,7 @@ func (c *call) heldOf(service string) ([]apitype.HeldInstance, error) {
 // heldWhere returns each [HeldInstance] that matches and that the caller may read. It returns
 // nothing for a request to another datacenter or a point-in-time read.
 func (c *call) heldWhere(matches func(apitype.HeldInstance) bool) ([]apitype.HeldInstance, error) {
-	held := slices.DeleteFunc(c.h.discoveryCache().Held, func(i apitype.HeldInstance) bool { return !matches(i) })
+	held := slices.DeleteFunc(c.h.Why.DiscoveryCache().Held, func(i apitype.HeldInstance) bool { return !matches(i) })
 	if len(held) == 0 || c.isRemote() || c.has("at") {
 		return nil, nil
 	}

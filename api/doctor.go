@@ -9,9 +9,6 @@ import (
 )
 
 func examine(c *call) (any, error) {
-	if c.h.Doctor == nil {
-		return unimplemented(c)
-	}
 	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
@@ -35,19 +32,17 @@ func (c *call) countFailure(status int) {
 	}
 }
 
-// reject responds with an error, and reports the failure to [Deps.Failed] so that later diagnoses
-// can mention it. rt is nil if no route matches.
+// reject responds with an error, and reports the failure to [Deps.Incidents] so that later
+// diagnoses can mention it. rt is nil if no route matches.
 func (h *Handler) reject(w http.ResponseWriter, r *http.Request, rt *route, status int, text string) {
 	h.reportFailure(r, rt, status, text)
 	writeText(w, status, text)
 }
 
 func (h *Handler) reportFailure(r *http.Request, rt *route, status int, reason string) {
-	switch {
-	case h.Failed == nil:
-	case rt == nil:
-		h.Failed(r, "", status, reason)
-	default:
-		h.Failed(r, rt.pattern, status, reason)
+	route := ""
+	if rt != nil {
+		route = rt.pattern
 	}
+	h.Incidents.HTTPFailed(r, route, status, reason)
 }

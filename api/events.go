@@ -13,23 +13,10 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// requireEvents wraps a handler so that it responds with status 501 if [Deps.Events] is nil.
-func requireEvents(serve handler) handler {
-	return func(c *call) (any, error) {
-		if c.h.Events == nil {
-			return unimplemented(c)
-		}
-		return serve(c)
-	}
-}
-
 // fireEvent broadcasts a user event to all agents of a datacenter.
 func fireEvent(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingName)
-	}
-	if c.isRemote() && c.h.Remote == nil {
-		return nil, c.checkDatacenter()
 	}
 	payload, err := c.eventPayload()
 	if err != nil {

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -72,8 +71,9 @@ func newGuarded(t testing.TB) *guarded {
 		return []apitype.Member{{Name: "n1.dc1", Tags: map[string]string{"dc": "dc1"}}}
 	}
 	g.config.ACLDefaultPolicy, g.config.ACLDownPolicy = "deny", "extend-cache"
-	h, err := New(Deps{Config: g.config, Store: g, Status: &g.status, Access: g, Tokens: g.tokens, MigrationStatus: state.Payload[migration.Status], DrainEffect: state.Payload[health.DrainEffect],
-		Local: &g.local, Agent: &g.agent, Operator: guardedOperator{&g.operator, g}, Snapshots: &g.snapshots, Events: g.events, Telemetry: &g.measure, Logger: slog.New(slog.DiscardHandler)})
+	d := g.deps()
+	d.Store, d.Access, d.Tokens, d.Operator = g, g, g.tokens, guardedOperator{&g.operator, g}
+	h, err := New(d)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,12 +17,6 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-func TestNewNamesWhatIsMissing(t *testing.T) {
-	if _, err := New(Deps{}); err == nil || !strings.Contains(err.Error(), "api.Deps.Store") {
-		t.Errorf("got %v", err)
-	}
-}
-
 func TestPathsAndMethods(t *testing.T) {
 	const unknown = "Invalid URL path: not a recognized HTTP API endpoint\n"
 	const elsewhere = "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n"

@@ -11,16 +11,6 @@ import (
 	"github.com/muster-sd/muster/api/apitype"
 )
 
-// requireKeyring wraps a handler so that it responds with status 501 if [Deps.Keyring] is nil.
-func requireKeyring(serve handler) handler {
-	return func(c *call) (any, error) {
-		if c.h.Keyring == nil {
-			return unimplemented(c)
-		}
-		return serve(c)
-	}
-}
-
 // keyPool counts how many members of a gossip pool have each key. The pool is either the LAN pool
 // of one datacenter, or the WAN pool of all servers.
 type keyPool struct {
@@ -124,7 +114,7 @@ func (p *keyPool) add(name string, h apitype.KeyHolder) {
 
 // changeKeys runs a keyring operation in all datacenters, or only in the local one.
 func (c *call) changeKeys(change apitype.KeyChange, key []byte, local bool) ([]apitype.DatacenterKeys, error) {
-	if local || c.h.Federation == nil {
+	if local {
 		return []apitype.DatacenterKeys{{Datacenter: c.h.Config.Datacenter, Holders: c.h.Keyring.ChangeKeys(c.r.Context(), change, key)}}, nil
 	}
 	return c.h.Federation.ChangeKeys(c.r.Context(), c.token(), change, key)

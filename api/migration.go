@@ -16,17 +16,6 @@ type migrationStatus struct {
 	LastPass   *time.Time
 }
 
-// requireMigration wraps a handler so that it responds with status 501 if [Deps.MigrationStatus] is
-// nil. It also rejects requests for another datacenter.
-func requireMigration(serve handler) handler {
-	return func(c *call) (any, error) {
-		if c.h.MigrationStatus == nil {
-			return unimplemented(c)
-		}
-		return localOnly(serve)(c)
-	}
-}
-
 func getMigration(c *call) (any, error) {
 	contents, err := c.readMigration(&migration.Export{})
 	if err != nil {

@@ -13,10 +13,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/migration"
+	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
+	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
 )
@@ -261,7 +265,7 @@ func newMocks() *mocks {
 			},
 		},
 		status: mockStatus{
-			leader: func(string) (string, error) { return "127.0.0.1:8300", nil },
+			leader: func(dc string) (string, error) { return "127.0.0.1:8300", mvcc.CheckDatacenter(dc, "dc1") },
 			peers:  func(string) ([]string, error) { return nil, nil },
 		},
 		local: mockLocal{
@@ -312,15 +316,28 @@ func newMocks() *mocks {
 			save:    func(_ mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error { begin(here); return nil },
 			restore: func(string, io.Reader) error { return nil },
 		},
-		events: newMockEvents(),
-		config: Config{Datacenter: "dc1", NodeName: "n1"},
+		keyring: keyholders{{Node: "n1", Server: true}},
+		events:  newMockEvents(),
+		config:  Config{Datacenter: "dc1", NodeName: "n1"},
+	}
+}
+
+// deps returns complete dependencies, for a client agent without ACLs and without a discovery
+// cache.
+func (m *mocks) deps() Deps {
+	quiet := quietAgent{m}
+	return Deps{
+		Config: m.config, Store: m, Status: &m.status, Local: &m.local, Agent: &m.agent, Operator: &m.operator, Snapshots: &m.snapshots,
+		Keyring: m.keyring, Events: m.events, Telemetry: &m.measure, Logger: slog.New(slog.DiscardHandler),
+		Settings: quiet, Remote: quiet, Federation: quiet, Doctor: quiet, Why: quiet, Surveyor: quiet, Incidents: quiet, Consumers: quiet,
+		MigrationStatus: state.Payload[migration.Status], DrainEffect: state.Payload[health.DrainEffect],
+		Budget: memory.NewAgentBudget(func() memory.Limit { return memory.None }), Caches: cachetest.Pool(),
 	}
 }
 
 func (m *mocks) handler(t testing.TB) *Handler {
 	t.Helper()
-	h, err := New(Deps{Config: m.config, Store: m, Status: &m.status,
-		Local: &m.local, Agent: &m.agent, Operator: &m.operator, Snapshots: &m.snapshots, Keyring: m.keyring, Events: m.events, Telemetry: &m.measure, Logger: slog.New(slog.DiscardHandler)})
+	h, err := New(m.deps())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,16 +11,6 @@ import (
 // raftProtocol is the Raft protocol version that the API reports for every server.
 const raftProtocol = "3"
 
-// requireOperator wraps a handler so that it responds with status 501 if [Deps.Operator] is nil.
-func requireOperator(serve handler) handler {
-	return func(c *call) (any, error) {
-		if c.h.Operator == nil {
-			return unimplemented(c)
-		}
-		return serve(c)
-	}
-}
-
 // nonBlockingOptions is like readOptions, for an endpoint that does not support blocking queries.
 // It clears the index and the wait time.
 func (c *call) nonBlockingOptions() (mvcc.ReadOptions, error) {

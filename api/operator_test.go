@@ -281,14 +281,3 @@ func TestUsage(t *testing.T) {
 		}
 	}
 }
-
-// If Deps.Operator and Deps.Snapshots are nil, their endpoints respond with status 501.
-func TestOperatorMissing(t *testing.T) {
-	m := newMocks()
-	h := m.handler(t)
-	h.Operator, h.Snapshots = nil, nil
-	run(t, h, []exchange{
-		{request: "GET /v1/operator/usage", status: 501, body: "GET /v1/operator/usage is not implemented in this version of Muster"},
-		{request: "PUT /v1/snapshot", status: 501, body: "PUT /v1/snapshot is not implemented in this version of Muster"},
-	})
-}

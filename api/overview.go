@@ -62,7 +62,7 @@ func healthOverview(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	q := &overview.Query{All: c.has("all"), OnlyPassing: c.h.OnlyPassing != nil && c.h.OnlyPassing()}
+	q := &overview.Query{All: c.has("all"), OnlyPassing: c.h.Settings.OnlyPassing()}
 	report, meta, err := readDespiteOutage[*overview.Report](c, c.h.Store, o, q)
 	if mvcc.CodeOf(err) == mvcc.Invalid {
 		return nil, badRequest("%s", err.Error()) // the at parameter names a future time

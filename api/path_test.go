@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
@@ -85,11 +84,8 @@ func namesAsked(t *testing.T) (h *Handler, asked *[]string) {
 			return &apitype.AgentReasons{}, here, nil
 		},
 	}
-	h, err := New(Deps{Config: m.config, Store: m, Status: &m.status,
-		Local: &m.local, Agent: &m.agent, Why: why, Telemetry: &m.measure, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h = m.handler(t)
+	h.Why = why
 	return h, asked
 }
 

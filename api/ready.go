@@ -21,7 +21,7 @@ func agentReady(c *call) (any, error) {
 	case c.h.draining.Err() != nil:
 		return nil, refuse(http.StatusServiceUnavailable, "Not ready: the agent is shutting down")
 	case err == nil, code == mvcc.Denied, code == mvcc.RetryElsewhere: // a server has responded
-		if c.h.AwaitsVote != nil && c.h.AwaitsVote() {
+		if c.h.Server != nil && c.h.Server.AwaitsVote() {
 			return nil, refuse(http.StatusServiceUnavailable, "Not ready: this server is not a voter yet")
 		}
 		return plain{http.StatusOK, []byte("ready")}, nil

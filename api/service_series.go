@@ -12,9 +12,6 @@ import (
 // scrape agrees with the health overview's verdict. It returns additional series that name the
 // affected services, limited to the services that the caller may read.
 func (c *call) refreshServiceGauges() (text []byte) {
-	if c.h.Doctor == nil {
-		return nil
-	}
 	counts, affected := c.h.Doctor.ServiceGauges()
 	c.h.Telemetry.Update(counts)
 	reader, err := c.viewer()

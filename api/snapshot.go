@@ -13,16 +13,6 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// requireSnapshots wraps a handler so that it responds with status 501 if [Deps.Snapshots] is nil.
-func requireSnapshots(serve handler) handler {
-	return func(c *call) (any, error) {
-		if c.h.Snapshots == nil {
-			return unimplemented(c)
-		}
-		return serve(c)
-	}
-}
-
 // saveSnapshot streams a snapshot of the state.
 func saveSnapshot(c *call) (any, error) {
 	o, err := c.nonBlockingOptions()

@@ -13,8 +13,8 @@ import (
 // with an empty address instead of an error, as it does when the servers have no quorum. Muster's
 // own tools still get the error, because it names the cause.
 func statusLeader(c *call) (any, error) {
-	if c.h.RefusedBy != nil && !c.isRemote() {
-		if warning := c.h.RefusedBy(); warning != "" {
+	if c.h.Server != nil && !c.isRemote() {
+		if warning := c.h.Server.Warning(); warning != "" {
 			c.w.Header().Set(warningHeader, warning)
 		}
 	}

@@ -14,7 +14,7 @@ func (c *call) judgeOverview(o mvcc.ReadOptions, r *overviewResponse) *verdict.V
 	for _, gone := range r.Removed {
 		e.Removed = append(e.Removed, verdict.Removal{Service: gone.Service, Failed: gone.Failed})
 	}
-	if c.h.Doctor == nil || o.AsOf.Asked() {
+	if o.AsOf.Asked() {
 		e.NotExamined = "that is possible only for the present"
 		return verdict.Judge(&e)
 	}

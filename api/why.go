@@ -10,16 +10,6 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// requireWhy wraps a handler so that it responds with status 501 if [Deps.Why] is nil.
-func requireWhy(serve handler) handler {
-	return func(c *call) (any, error) {
-		if c.h.Why == nil {
-			return unimplemented(c)
-		}
-		return serve(c)
-	}
-}
-
 // catalogWhy explains why discovery does or does not return each instance of a service.
 func catalogWhy(c *call) (any, error) {
 	if c.rest == "" {

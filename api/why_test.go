@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 )
 
 type mockWhy struct {
+	quietAgent
 	service  func(mvcc.ReadOptions, string) (*apitype.ServiceReasons, mvcc.Meta, error)
 	instance func(mvcc.ReadOptions, string) (*apitype.AgentReasons, mvcc.Meta, error)
 	dns      func(o mvcc.ReadOptions, name, kind string) (*apitype.DNSReasons, mvcc.Meta, error)
@@ -33,11 +33,8 @@ func (m *mockWhy) WhyDNS(_ context.Context, o mvcc.ReadOptions, name, kind strin
 func whyHandler(t *testing.T, why apitype.Why) *Handler {
 	t.Helper()
 	m := newMocks()
-	h, err := New(Deps{Config: m.config, Store: m, Status: &m.status,
-		Local: &m.local, Agent: &m.agent, Why: why, Telemetry: &m.measure, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := m.handler(t)
+	h.Why = why
 	return h
 }
 
@@ -120,15 +117,6 @@ func TestAgentWhy(t *testing.T) {
 	// has no index to wait for.
 	if got, want := fmt.Sprint(asked), "[web/1 stale 0 nobody leader 0]"; got != want {
 		t.Errorf("asked %s, want %s", got, want)
-	}
-}
-
-func TestWhyMayBeMissing(t *testing.T) {
-	h := whyHandler(t, nil)
-	for _, request := range []string{"GET /v1/catalog/why/web", "GET /v1/agent/why/service/web"} {
-		if w := do(t, h, request, ""); w.Code != 501 {
-			t.Errorf("%s: %d %s", request, w.Code, w.Body)
-		}
 	}
 }
 

@@ -72,18 +72,21 @@ func (c *memoryCatalog) TryRead(o mvcc.ReadOptions, q any) (any, mvcc.Meta, bool
 
 // effects counts the side effects of queries, such as metrics and recorded consumers.
 type effects struct {
-	consumer.Recorder
+	unrecorded
 	measured, consumers, failed, stale, limited atomic.Int64
 }
 
 func (e *effects) Served(consumer.Lookup, consumer.Version, bool, time.Duration) { e.consumers.Add(1) }
 
+func (e *effects) DNSFailed(string, bool) { e.failed.Add(1) }
+
 func (e *effects) record(c *Config) {
-	c.Consumers = e
-	c.Measure = func(string, string, time.Duration) { e.measured.Add(1) }
-	c.Failed = func(string, bool) { e.failed.Add(1) }
-	c.CountStale = func() { e.stale.Add(1) }
-	c.Limited = func(Transport) { e.limited.Add(1) }
+	c.Consumers, c.Incidents = e, e
+	c.Metrics = fakeMetrics{
+		answered: func(string, string, time.Duration) { e.measured.Add(1) },
+		limited:  func(Transport) { e.limited.Add(1) },
+		stale:    func() { e.stale.Add(1) },
+	}
 }
 
 func (e *effects) String() string {

@@ -3,6 +3,7 @@ package dnsserver
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -13,8 +14,10 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -154,6 +157,9 @@ func newServer(t testing.TB, lookup Lookup, change ...func(*Config)) *Server {
 		Lookup:     lookup,
 		Now:        func() time.Time { return time.Unix(1700000000, 0) },
 		Random:     &lockedSource{pcg: rand.NewPCG(1, 2)},
+
+		Caches: cachetest.Pool(), ResultBytes: func(any) int { return 0 },
+		Consumers: unrecorded{}, Metrics: fakeMetrics{}, Incidents: unrecorded{}, Logger: slog.New(slog.DiscardHandler),
 	}
 	for _, f := range change {
 		f(&c)
@@ -182,4 +188,36 @@ func lines(records []dns.RR) []string {
 	}
 	slices.Sort(out)
 	return out
+}
+
+// unrecorded ignores consumers and incidents.
+type unrecorded struct{ consumer.Recorder }
+
+func (unrecorded) Served(consumer.Lookup, consumer.Version, bool, time.Duration) {}
+func (unrecorded) DNSFailed(string, bool)                                        {}
+func (unrecorded) DNSLimited()                                                   {}
+
+// fakeMetrics passes the metrics to those of its functions that are set.
+type fakeMetrics struct {
+	answered func(kind, code string, took time.Duration)
+	limited  func(Transport)
+	stale    func()
+}
+
+func (m fakeMetrics) DNS(kind, code string, took time.Duration) {
+	if m.answered != nil {
+		m.answered(kind, code, took)
+	}
+}
+
+func (m fakeMetrics) DNSLimited(byUDP bool) {
+	if m.limited != nil {
+		m.limited(map[bool]Transport{true: UDP, false: TCP}[byUDP])
+	}
+}
+
+func (m fakeMetrics) Count(name string) {
+	if m.stale != nil && name == "dns.stale_queries" {
+		m.stale()
+	}
 }

@@ -105,7 +105,7 @@ func TestForwarding(t *testing.T) {
 		"1.2.0.192.in-addr.arpa. 60 IN PTR www.example.com.", "web.service.consul. 60 IN A 203.0.113.66")
 	code := ""
 	s := newServer(t, vectorLookup(), forwarding(other), func(c *Config) {
-		c.Measure = func(_, of string, _ time.Duration) { code = of }
+		c.Metrics = fakeMetrics{answered: func(_, of string, _ time.Duration) { code = of }}
 	})
 	soa := []string{soaLine}
 	for _, c := range []struct {

@@ -14,7 +14,7 @@ func TestClientsAreLimited(t *testing.T) {
 	s := newServer(t, vectorLookup(), func(c *Config) {
 		c.Settings.ClientQueriesPerSecond = 2
 		c.Now = func() time.Time { return now }
-		c.Limited = func(t Transport) { limited[t]++ }
+		c.Metrics = fakeMetrics{limited: func(t Transport) { limited[t]++ }}
 	})
 	query, err := question("nothing.node.consul", "A").Pack()
 	if err != nil {

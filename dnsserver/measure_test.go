@@ -14,7 +14,7 @@ import (
 func TestQueriesAreMeasuredByType(t *testing.T) {
 	var kinds []string
 	s := newServer(t, vectorLookup(), func(c *Config) {
-		c.Measure = func(kind, code string, _ time.Duration) { kinds = append(kinds, kind+" "+code) }
+		c.Metrics = fakeMetrics{answered: func(kind, code string, _ time.Duration) { kinds = append(kinds, kind+" "+code) }}
 	})
 	for _, qtype := range []uint16{dns.TypeA, dns.TypePTR, 65280} {
 		s.Answer(t.Context(), new(dns.Msg).SetQuestion("nothing.node.consul.", qtype), UDP)
@@ -41,7 +41,7 @@ func (l lagging) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 func TestStaleAnswersAreCounted(t *testing.T) {
 	for ago, want := range map[time.Duration]int{0: 0, 5 * time.Second: 0, 6 * time.Second: 1} {
 		counted := 0
-		s := newServer(t, lagging{vectorLookup(), ago}, func(c *Config) { c.CountStale = func() { counted++ } })
+		s := newServer(t, lagging{vectorLookup(), ago}, func(c *Config) { c.Metrics = fakeMetrics{stale: func() { counted++ }} })
 		s.Answer(t.Context(), question("web.service.consul", "A"), UDP)
 		if counted != want {
 			t.Errorf("%v after the last contact: counted %d, want %d", ago, counted, want)

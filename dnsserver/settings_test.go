@@ -3,6 +3,7 @@ package dnsserver
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -112,7 +113,7 @@ func TestServiceTTL(t *testing.T) {
 }
 
 func TestBadConfig(t *testing.T) {
-	good := Config{Datacenter: "dc1", Domain: "consul.", Lookup: fakeLookup{}, Settings: defaultSettings()}
+	good := Config{Datacenter: "dc1", Domain: "consul.", Lookup: fakeLookup{}, Settings: defaultSettings(), Logger: slog.New(slog.DiscardHandler)}
 	for _, c := range []struct {
 		change func(*Config)
 		want   string
@@ -122,7 +123,6 @@ func TestBadConfig(t *testing.T) {
 		{func(c *Config) { c.Domain = "Consul." }, `domain "Consul."`},
 		{func(c *Config) { c.AltDomain = "." }, `alt_domain "."`},
 		{func(c *Config) { c.Datacenter = "" }, "datacenter"},
-		{func(c *Config) { c.Lookup = nil }, "Lookup"},
 		{func(c *Config) { c.Settings.UDPAnswerLimit = -1 }, "udp_answer_limit must not be negative, got -1"},
 		{func(c *Config) { c.Settings.ARecordLimit = -2 }, "a_record_limit must not be negative, got -2"},
 		{func(c *Config) { c.Settings.NodeTTL = -time.Second }, "node_ttl must be from 0s to 2147483647s, got -1s"},

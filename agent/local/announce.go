@@ -9,9 +9,9 @@ import (
 )
 
 // announcer tells the cluster whether this agent's catalog entries are up to date, by calling
-// [Config.Synced] and [Config.Unsynced]. If the node was marked as failed, the leader returns it to
-// discovery only after Synced. Otherwise clients could be sent to instances that have failed in the
-// meantime.
+// [Cluster.AnnounceSync] and [Cluster.AnnounceUnsynced]. If the node was marked as failed, the
+// leader returns it to discovery only after Synced. Otherwise clients could be sent to instances
+// that have failed in the meantime.
 //
 // The entries are outdated in two cases:
 //
@@ -23,7 +23,7 @@ type announcer struct {
 
 	mu        sync.Mutex // guards the fields below, and serializes the callbacks
 	hasSynced bool       // the first full sync has ended
-	isCutOff  bool       // [Config.Unsynced] was called, and Synced has not followed
+	isCutOff  bool       // [Cluster.AnnounceUnsynced] was called, and Synced has not followed
 	outageEnd time.Time  // the last time at which the servers seemed unreachable
 }
 
@@ -35,8 +35,8 @@ func (a *announcer) isUnsynced() bool {
 	return !a.hasSynced || a.isCutOff
 }
 
-// afterFullSync calls [Config.Synced] after the first full sync that has sent all its writes. err
-// is the result of those writes.
+// afterFullSync calls [Cluster.AnnounceSync] after the first full sync that has sent all its
+// writes. err is the result of those writes.
 //
 // Once the agent has run for [FullSyncInterval], a sync that was only rate limited counts too.
 // Otherwise one service that keeps exceeding its rate limit would keep the whole node out of
@@ -47,14 +47,14 @@ func (a *announcer) afterFullSync(err error) {
 	isComplete := err == nil || (isThrottled(err) && time.Since(a.table.created) > FullSyncInterval)
 	if isComplete && !a.hasSynced {
 		a.hasSynced = true
-		a.cfg.Synced()
+		a.cfg.Cluster.AnnounceSync()
 		nudge(a.table.changed)
 	}
 }
 
-// afterWrites calls [Config.Synced] when an agent that was cut off from the servers has written the
-// changes that it had missed. err is the result of the latest writes. If the servers respond but do
-// not accept those changes, it calls Synced anyway after [FullSyncInterval].
+// afterWrites calls [Cluster.AnnounceSync] when an agent that was cut off from the servers has
+// written the changes that it had missed. err is the result of the latest writes. If the servers
+// respond but do not accept those changes, it calls Synced anyway after [FullSyncInterval].
 //
 // It never calls Synced while the servers are unavailable. A flapping check would otherwise cause a
 // gossip message at each status change.
@@ -67,12 +67,12 @@ func (a *announcer) afterWrites(err error) {
 		a.outageEnd = time.Now()
 	case !a.table.isBehind(), time.Since(a.outageEnd) > FullSyncInterval:
 		a.isCutOff = false
-		a.cfg.Synced()
+		a.cfg.Cluster.AnnounceSync()
 	}
 }
 
-// watch calls [Config.Unsynced] when two conditions hold: a change that takes an instance out of
-// discovery has not been written to the catalog, and the agent seems to be cut off from the
+// watch calls [Cluster.AnnounceUnsynced] when two conditions hold: a change that takes an instance
+// out of discovery has not been written to the catalog, and the agent seems to be cut off from the
 // cluster. It returns when ctx is done.
 //
 // It needs its own goroutine, because the syncer blocks for seconds when the network is down.
@@ -85,7 +85,7 @@ func (a *announcer) watch(ctx context.Context) {
 		}
 		backoff.Sleep(ctx, writeGrace)
 		for ctx.Err() == nil && !a.isUnsynced() && a.table.isBehind() {
-			isolated := a.cfg.Isolated(ctx)
+			isolated := a.cfg.Pool.Isolated(ctx)
 			if isolated {
 				a.announceUnsynced()
 				break
@@ -100,7 +100,7 @@ func (a *announcer) announceUnsynced() {
 	defer a.mu.Unlock()
 	if a.table.isBehind() {
 		a.isCutOff, a.outageEnd = true, time.Now()
-		a.cfg.Unsynced()
+		a.cfg.Cluster.AnnounceUnsynced()
 		// Wake the goroutine that writes to the catalog. Its pending retry has the normal delay,
 		// but retries must come sooner while the agent announces itself as unsynced.
 		nudge(a.table.due)

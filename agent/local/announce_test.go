@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/muster-sd/muster/agent/local/localtest"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -22,6 +23,7 @@ import (
 // and "down" has failed.
 type member struct {
 	*Registry
+	localtest.Agent
 	t             *testing.T
 	catalog       *fakeCatalog
 	isolated      atomic.Bool
@@ -30,12 +32,8 @@ type member struct {
 
 func newMember(t *testing.T, members int) *member {
 	m := &member{t: t, catalog: newFakeCatalog(), announcements: make(chan string, 100)}
-	m.Registry = open(t, Config{
-		Members:  func() int { return members },
-		Synced:   func() { m.announcements <- "synced" },
-		Unsynced: func() { m.announcements <- "unsynced" },
-		Isolated: func(context.Context) bool { return m.isolated.Load() },
-	})
+	m.Members = members
+	m.Registry = open(t, Config{Pool: m, Cluster: m})
 	t.Cleanup(running(m.Registry, m.catalog))
 	m.define("up", func(*catalog.Service) {})
 	m.define("down", func(*catalog.Service) {})
@@ -45,6 +43,10 @@ func newMember(t *testing.T, members int) *member {
 	expect(t, "at the start", m.announced(time.Second), "synced")
 	return m
 }
+
+func (m *member) AnnounceSync()                 { m.announcements <- "synced" }
+func (m *member) AnnounceUnsynced()             { m.announcements <- "unsynced" }
+func (m *member) Isolated(context.Context) bool { return m.isolated.Load() }
 
 func (m *member) define(id string, edit func(*catalog.Service)) {
 	reg := web(id, ttl(id))
@@ -241,7 +243,7 @@ func TestRejectedWritesDelayAReturnOnlyForAMinute(t *testing.T) {
 func TestFirstSyncUsesItsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var synced atomic.Bool
-		r, cat, limit := open(t, Config{Synced: func() { synced.Store(true) }}), newFakeCatalog(), rate.NewLimiter(10, 10)
+		r, cat, limit := open(t, Config{Cluster: onSync{do: func() { synced.Store(true) }}}), newFakeCatalog(), rate.NewLimiter(10, 10)
 		cat.setFault(func(*health.Register) error {
 			return map[bool]error{false: &mvcc.Error{Code: mvcc.RetryLater}}[limit.Allow()]
 		})

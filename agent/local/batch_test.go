@@ -17,7 +17,6 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/internal/sys/vfs/vfstest"
 )
@@ -125,7 +124,7 @@ func TestBatchKeepsTheOrderAndSeparatesFailures(t *testing.T) {
 
 func TestBatchObeysTheMemoryLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := Config{Memory: func() memory.Limit { return memory.Limit{Bytes: 1 << 20} }}
+		cfg := Config{Memory: fixedLimit{Bytes: 1 << 20}}
 		serial, batched := open(t, cfg), open(t, cfg)
 		var burst []func() error
 		for i := range maxBatchRequests {

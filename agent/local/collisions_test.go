@@ -107,7 +107,7 @@ func TestInstancesWithOneCheckID(t *testing.T) {
 				}
 			}
 			expect(t, "the checks", owners(r), want)
-			restarted, err := New(cfg)
+			restarted, err := newRegistry(cfg)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -330,7 +330,7 @@ func TestConfigurationReplacesARenamedCheckOfAClient(t *testing.T) {
 func TestCheckThatIsDisplacedAfterARebootStaysCritical(t *testing.T) {
 	folder := t.TempDir()
 	start := func(boot string) *Registry {
-		r, err := New(Config{Node: testNode, DataDir: folder, Logger: slog.New(slog.DiscardHandler)})
+		r, err := newRegistry(Config{Node: testNode, DataDir: folder, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -81,7 +81,7 @@ func TestContainerSurvivesARestart(t *testing.T) {
 		h.hanging.Store(true)
 		for range 2 {
 			h.stop()
-			r, err := New(Config{Node: testNode, DataDir: h.folder, DialCheck: h.dial, Logger: slog.New(slog.DiscardHandler)})
+			r, err := newRegistry(Config{Node: testNode, DataDir: h.folder, DialCheck: h.dial, Logger: slog.New(slog.DiscardHandler)})
 			if err != nil {
 				t.Fatal(err)
 			}

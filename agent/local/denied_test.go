@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/local/localtest"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -81,7 +82,7 @@ func TestDeniedRetriesAreBounded(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var log safeLog
 			var writes atomic.Int64
-			r, cat := open(t, Config{Logger: log.logger(), Members: func() int { return c.members }}), newFakeCatalog()
+			r, cat := open(t, Config{Logger: log.logger(), Pool: localtest.Agent{Members: c.members}}), newFakeCatalog()
 			for i := range instances {
 				add(t, r, web(fmt.Sprint(i)))
 			}

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -8,12 +9,15 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/local/localtest"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -181,7 +185,7 @@ func open(t testing.TB, cfg Config) *Registry {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	r, err := New(cfg)
+	r, err := newRegistry(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -239,3 +243,47 @@ func expect(t testing.TB, about, got, want string) {
 		t.Errorf("%s: got %q, want %q", about, got, want)
 	}
 }
+
+// newRegistry is like New, but uses a fake for each part of the agent that cfg lacks.
+func newRegistry(cfg Config) (*Registry, error) {
+	var fake localtest.Agent
+	cfg.Pool, cfg.Cluster = cmp.Or[Pool](cfg.Pool, fake), cmp.Or[Cluster](cfg.Cluster, fake)
+	cfg.Memory, cfg.Metrics = cmp.Or[Memory](cfg.Memory, fake), cmp.Or[Metrics](cfg.Metrics, fake)
+	return New(cfg)
+}
+
+type fixedLimit memory.Limit
+
+func (l fixedLimit) Limit() memory.Limit { return memory.Limit(l) }
+
+// Each of these types replaces one method of the fake agent.
+type (
+	clusterIn struct {
+		localtest.Agent
+		id *atomic.Value
+	}
+	onSync struct {
+		localtest.Agent
+		do func()
+	}
+	onRun struct {
+		localtest.Agent
+		do func(string, health.Status, time.Duration)
+	}
+	onStatusChange struct {
+		localtest.Agent
+		do func(*health.Check, health.Status)
+	}
+	onBlocked struct {
+		localtest.Agent
+		do func(what, change string)
+	}
+)
+
+func (c clusterIn) Text() string                                          { return c.id.Load().(string) }
+func (o onSync) AnnounceSync()                                            { o.do() }
+func (o onRun) CheckRan(kind string, s health.Status, took time.Duration) { o.do(kind, s, took) }
+func (o onStatusChange) CheckStatusChanged(now *health.Check, before health.Status) {
+	o.do(now, before)
+}
+func (o onBlocked) Blocked(what, change string) { o.do(what, change) }

@@ -193,9 +193,9 @@ func TestRestartDoesNotOverloadACommonTarget(t *testing.T) {
 			conn, peer := net.Pipe()
 			return conn, peer.Close()
 		}
-		r := open(t, Config{DialCheck: dial, Logger: slog.New(slog.DiscardHandler), CheckRan: func(_ string, status health.Status, _ time.Duration) {
+		r := open(t, Config{DialCheck: dial, Logger: slog.New(slog.DiscardHandler), Metrics: onRun{do: func(_ string, status health.Status, _ time.Duration) {
 			expect(t, "a run", string(status), "passing")
-		}})
+		}}})
 		service := web("web-1")
 		for i := range 12 {
 			target := []string{"localhost:80", "127.0.0.1:80"}[i%2]

@@ -116,7 +116,7 @@ func TestJournalThatCannotBeRead(t *testing.T) {
 			if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			_, err := New(Config{DataDir: folder, Node: testNode, Logger: slog.New(slog.DiscardHandler)})
+			_, err := newRegistry(Config{DataDir: folder, Node: testNode, Logger: slog.New(slog.DiscardHandler)})
 			if err == nil || !strings.Contains(err.Error(), path) {
 				t.Errorf("err = %v, want one that names %s", err, path)
 			}

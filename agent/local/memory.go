@@ -121,7 +121,7 @@ func (p *plan) isExempt() bool {
 // memory of the earlier plans in the same batch. It returns an error instead if a service or token
 // would exceed its share of the memory.
 func (p *plan) reserveMemory(reserved *ledger) error {
-	limit, t := p.cfg.Memory(), p.table
+	limit, t := p.cfg.Memory.Limit(), p.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	growth := p.measure()
@@ -177,7 +177,7 @@ func (t *table) recharge(c *localCheck) {
 // MemoryUsage returns the estimated memory use of the registrations, and the name of the service
 // that uses the most. The name is empty if the node-level checks use more than any service.
 func (r *Registry) MemoryUsage() (usage memory.Usage, heaviest string) {
-	limit, t := r.cfg.Memory(), r.table
+	limit, t := r.cfg.Memory.Limit(), r.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for name, bytes := range t.used.services {

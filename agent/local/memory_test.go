@@ -15,9 +15,7 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-func limitOf(bytes int64) func() memory.Limit {
-	return func() memory.Limit { return memory.Limit{Bytes: bytes, Source: memory.Configured} }
-}
+func limitOf(bytes int64) Memory { return fixedLimit{Bytes: bytes, Source: memory.Configured} }
 
 // instance returns a registration with one TTL check that has the same ID as the instance.
 func instance(name, id, token string) check.Registration {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/local/localtest"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
@@ -31,7 +32,7 @@ func TestMove(t *testing.T) {
 		home.Store("a")
 		cat := newFakeCatalog()
 		r := open(t, Config{
-			Logger: log.logger(), Members: func() int { return 3 }, Cluster: func() string { return home.Load().(string) },
+			Logger: log.logger(), Pool: localtest.Agent{Members: 3}, Cluster: clusterIn{id: &home},
 			CheckUpdateInterval: 5 * time.Minute,
 		})
 		add(t, r, web("web-1", ttl("a")))
@@ -94,8 +95,8 @@ func TestHerdMoves(t *testing.T) {
 		early, late := 0, 0
 		limit := min(members*MoveStagger, time.Duration(scale(members))*ServerUpStagger)
 		for range agents {
-			r := open(t, Config{Members: func() int { return members }})
-			switch d := newSchedule(r.cfg.Members).spreadMove(); {
+			r := open(t, Config{Pool: localtest.Agent{Members: members}})
+			switch d := newSchedule(r.cfg.Pool).spreadMove(); {
 			case d >= limit:
 				t.Errorf("it waits %s, and may wait %s", d, limit)
 			case d < limit/2:
@@ -163,7 +164,7 @@ func TestServersUpPutsNothingOff(t *testing.T) {
 		for range 20 {
 			cat := newFakeCatalog()
 			cat.down = errors.New("connection refused")
-			r := open(t, Config{Members: func() int { return members }})
+			r := open(t, Config{Pool: localtest.Agent{Members: members}})
 			stop := running(r, cat)
 			synctest.Wait()
 			for began := time.Now(); len(cat.reads) < 2 && time.Since(began) <= longest; {
@@ -184,7 +185,7 @@ func TestServersUpPutsNothingOff(t *testing.T) {
 func TestReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat := newFakeCatalog()
-		r := open(t, Config{Members: func() int { return 3 }, CheckUpdateInterval: 5 * time.Minute})
+		r := open(t, Config{Pool: localtest.Agent{Members: 3}, CheckUpdateInterval: 5 * time.Minute})
 		add(t, r, web("web-1", ttl("a")))
 		stop := running(r, cat)
 		defer stop()
@@ -221,7 +222,7 @@ func TestSyncResumesWhenTheSameClusterReturns(t *testing.T) {
 			var home atomic.Value
 			home.Store("a")
 			cat := newFakeCatalog()
-			r := open(t, Config{Cluster: func() string { return home.Load().(string) }})
+			r := open(t, Config{Cluster: clusterIn{id: &home}})
 			add(t, r, web("web-1", ttl("a")))
 			defer running(r, cat)()
 			synctest.Wait()

@@ -21,7 +21,7 @@ type writer struct {
 	table   *table
 	catalog Catalog
 	logger  *slog.Logger
-	blocked func(what, change string) // see [Config.Blocked]
+	metrics Metrics
 	// needsFullSync is set when the catalog rejects a check although its instance is marked as
 	// synced. The catalog may have lost that instance.
 	needsFullSync bool
@@ -277,7 +277,7 @@ func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*h
 const registering, deregistering = "registration", "deregistration"
 
 // reportRejection logs an entry that the catalog has rejected, and sets w.retryByFullSync if
-// necessary. An ACL denial is logged as a warning and reported to the blocked callback, because an
+// necessary. An ACL denial is logged as a warning and counted in the metrics, because an
 // ACL administrator must fix it.
 func (w *writer) reportRejection(err error, what, change, id string) {
 	w.retryByFullSync = w.retryByFullSync || mvcc.CodeOf(err) == mvcc.DiskFull || (denied(err) && change == deregistering)
@@ -288,9 +288,7 @@ func (w *writer) reportRejection(err error, what, change, id string) {
 	if w.denials.add(denial{what, change, id, err.Error()}) {
 		w.logger.Warn(logDenied, what, id, "error", err, incident.Probed.Attr())
 	}
-	if w.blocked != nil {
-		w.blocked(what, change)
-	}
+	w.metrics.Blocked(what, change)
 }
 
 // lacksInstance reports whether the catalog has rejected the instance that a check belongs to. In

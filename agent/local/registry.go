@@ -63,8 +63,8 @@ type Config struct {
 	// KeepForeign preserves catalog entries that other writers created under this node. By default
 	// they are removed, as clients expect. They are logged in either case.
 	KeepForeign bool
-	// CheckTLS returns the base TLS configuration for checks; see [check.Options]. It may be nil,
-	// and it may return nil.
+	// CheckTLS returns the base TLS configuration for checks, or nil; see [check.Options]. The field
+	// is nil unless enable_agent_tls_for_checks is set.
 	CheckTLS func() *tls.Config
 	// DialCheck, if it is set, opens the connections of checks, for tests.
 	DialCheck func(ctx context.Context, network, address string) (net.Conn, error)
@@ -73,36 +73,53 @@ type Config struct {
 	Ports check.PortWatcher
 	// Prober reports when a port in another container closes or opens, so that the checks of that
 	// port can run early. It may be nil.
-	Prober check.PortProber
-	// CheckRan is called after each run of a check, with the check's kind. CheckStatusChanged is called
-	// after each status change, with the updated check. Both may be nil. They are called
-	// concurrently and must not call the registry.
-	CheckRan           func(kind string, status health.Status, took time.Duration)
-	CheckStatusChanged func(now *health.Check, before health.Status)
-	// Blocked is called when ACLs deny a catalog write. what is "node", "service" or "check", and
-	// change is "registration" or "deregistration". It may be nil.
-	Blocked func(what, change string)
-	// Synced is called when the catalog has the check statuses of this agent process, or when ACLs
-	// have denied their write. From then on, the leader may return the node to discovery if it had
-	// failed. Synced may be nil.
-	Synced func()
-	// Unsynced is called when a change that takes an instance out of discovery has not been written
-	// to the catalog, and Isolated returns true. Synced is called again once the change is written.
-	//
-	// Isolated reports whether the cluster may consider this agent failed. Unsynced and Isolated
-	// may be nil. Isolated may block, but Synced and Unsynced must not.
-	Unsynced func()
-	Isolated func(context.Context) bool
-	// Members returns the cluster size, which scales the jitter of full syncs. It may be nil.
-	Members func() int
-	// Cluster returns the ID of the cluster that this agent belongs to, or "" while that is
-	// unknown. Call [Registry.Moved] when the result changes. It may be nil.
-	Cluster func() string
-	// Memory returns the agent's memory limit, which bounds what clients can register. It may be nil.
-	Memory func() memory.Limit
-	// Tokens provides the agent's ACL tokens. It may be nil.
+	Prober  check.PortProber
+	Pool    Pool
+	Cluster Cluster
+	Memory  Memory
+	Metrics Metrics
+	// Tokens provides the agent's ACL tokens. It is nil if ACLs are disabled.
 	Tokens Tokens
 	Logger *slog.Logger
+}
+
+// Pool is the agent's gossip pool.
+type Pool interface {
+	// Size returns the number of members, which scales the jitter of full syncs.
+	Size() int
+	// Isolated reports whether the cluster may consider this agent failed. It may block.
+	Isolated(context.Context) bool
+}
+
+// Cluster knows the cluster that the agent belongs to, and tells its leader whether the catalog is
+// in sync with the agent. Its methods must not block.
+type Cluster interface {
+	// Text returns the ID of the cluster, or "" while that is unknown. Call [Registry.Moved] when
+	// the result changes.
+	Text() string
+	// AnnounceSync is called when the catalog has the check statuses of this agent process, or when
+	// ACLs have denied their write. From then on, the leader may return the node to discovery if it
+	// had failed.
+	AnnounceSync()
+	// AnnounceUnsynced is called when a change that takes an instance out of discovery has not been
+	// written to the catalog, and [Pool.Isolated] returns true. AnnounceSync is called again once
+	// the change is written.
+	AnnounceUnsynced()
+}
+
+// Memory provides the agent's memory limit, which bounds what clients can register.
+type Memory interface{ Limit() memory.Limit }
+
+// Metrics records the metrics of a [Registry]. Its methods are called concurrently, and must not
+// call the registry.
+type Metrics interface {
+	// CheckRan is called after each run of a check, with the check's kind.
+	CheckRan(kind string, status health.Status, took time.Duration)
+	// CheckStatusChanged is called after each status change, with the updated check.
+	CheckStatusChanged(now *health.Check, before health.Status)
+	// Blocked is called when ACLs deny a catalog write. what is "node", "service" or "check", and
+	// change is "registration" or "deregistration".
+	Blocked(what, change string)
 }
 
 // Registry holds the services and checks of this agent. The table keeps them in memory, the store
@@ -146,12 +163,6 @@ func (l waitLock) Unlock() { <-l }
 func New(cfg Config) (*Registry, error) {
 	if cfg.Tokens == nil {
 		cfg.Tokens = noTokens{}
-	}
-	if cfg.Synced == nil {
-		cfg.Synced = func() {}
-	}
-	if cfg.Memory == nil {
-		cfg.Memory = func() memory.Limit { return memory.None }
 	}
 	store, err := openStore(cfg.DataDir, vfs.OrOS(cfg.Disk), cfg.Logger)
 	if err != nil {

@@ -247,7 +247,7 @@ func TestConfigurationWins(t *testing.T) {
 	if err := r.AddCheck(t.Context(), authorizer, ttl("mem")); err != nil {
 		t.Fatal(err)
 	}
-	again, err := New(Config{Node: testNode, DataDir: folder, Logger: slog.New(slog.DiscardHandler)})
+	again, err := newRegistry(Config{Node: testNode, DataDir: folder, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -210,9 +210,9 @@ func TestRemoveDamaged(t *testing.T) {
 func TestFlaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var turned []string
-		r := open(t, Config{CheckStatusChanged: func(now *health.Check, before health.Status) {
+		r := open(t, Config{Metrics: onStatusChange{do: func(now *health.Check, before health.Status) {
 			turned = append(turned, fmt.Sprint(now.ID, " ", before, ">", now.Status))
-		}})
+		}}})
 		begin := time.Now()
 		d := ttl("a")
 		d.DeregisterCriticalServiceAfter = 2 * time.Minute

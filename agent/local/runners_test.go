@@ -224,7 +224,7 @@ func TestCheckThatMayNoLongerRunFails(t *testing.T) {
 		folder, cat := t.TempDir(), newFakeCatalog()
 		script := check.Definition{ID: "s", ScriptArgs: []string{"true"}, Interval: time.Second, Status: health.Passing, DeregisterCriticalServiceAfter: time.Minute}
 		add(t, open(t, Config{DataDir: folder, EnableScriptChecks: true}), web("web-1", script))
-		r := open(t, Config{DataDir: folder, EnableLocalScripts: true, CheckRan: func(string, health.Status, time.Duration) { t.Error("the script has run") }})
+		r := open(t, Config{DataDir: folder, EnableLocalScripts: true, Metrics: onRun{do: func(string, health.Status, time.Duration) { t.Error("the script has run") }}})
 		stop := running(r, cat)
 		for range 2 { // after the start, and after a reload
 			settle(5 * time.Minute)

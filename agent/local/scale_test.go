@@ -8,11 +8,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/agent/local/localtest"
 )
 
 func TestLargeClusterRetriesWritesBeforeTheFullSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cat, r := newFakeCatalog(), open(t, Config{Members: func() int { return 10_000 }})
+		cat, r := newFakeCatalog(), open(t, Config{Pool: localtest.Agent{Members: 10_000}})
 		defer running(r, cat)()
 		synctest.Wait()
 		cat.setDown(errors.New("no server"))

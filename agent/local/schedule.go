@@ -12,7 +12,7 @@ import (
 
 // schedule decides when the syncer runs a full sync, and when it repeats writes.
 type schedule struct {
-	size                     func() int // returns the cluster size; may be nil
+	pool                     Pool
 	full                     *alarm
 	failedRetry, deniedRetry <-chan time.Time // fire when failed or denied writes should be retried
 
@@ -22,8 +22,8 @@ type schedule struct {
 	lastFull    time.Time     // when the last full sync began
 }
 
-func newSchedule(size func() int) *schedule {
-	return &schedule{size: size, full: newAlarm(), startPause: StartRetryInterval}
+func newSchedule(pool Pool) *schedule {
+	return &schedule{pool: pool, full: newAlarm(), startPause: StartRetryInterval}
 }
 
 // restart resets the schedule after the agent has moved to another cluster, and schedules the first
@@ -59,7 +59,7 @@ func (s *schedule) completeFull() {
 // already scheduled.
 func (s *schedule) retryDenied(n int) {
 	if n > 0 && s.deniedRetry == nil {
-		s.deniedRetry = time.After(max(RetryInterval, time.Duration(n)*time.Duration(s.members())*deniedStagger) + s.spreadMove())
+		s.deniedRetry = time.After(max(RetryInterval, time.Duration(n)*time.Duration(s.pool.Size())*deniedStagger) + s.spreadMove())
 	}
 }
 
@@ -77,7 +77,7 @@ func (s *schedule) retry(err error, urgent bool) {
 	case urgent && (s.hasFullSync || isThrottled(err)):
 		s.failedRetry = time.After(urgentRetry + rand.N(urgentRetry) + s.spreadUrgent())
 	case !s.hasFullSync && !isThrottled(err):
-	case s.members() > scaleFrom:
+	case s.pool.Size() > scaleFrom:
 		s.failedRetry = time.After(pushRetryLarge + rand.N(pushRetryLarge))
 	case isOutage(err), isThrottled(err):
 		s.failedRetry = time.After(pushRetry + rand.N(pushRetry))
@@ -100,26 +100,19 @@ func (s *schedule) retry(err error, urgent bool) {
 // spread returns a random duration below base, or below a multiple of base in a large cluster, so
 // that the agents do not all contact the servers at once.
 func (s *schedule) spread(base time.Duration) time.Duration {
-	return rand.N(time.Duration(scale(s.members())) * base)
+	return rand.N(time.Duration(scale(s.pool.Size())) * base)
 }
 
 // spreadMove returns a random delay that grows with the cluster size. It is negligible for a few
 // agents, but prevents thousands of agents from contacting a new cluster's servers at once.
 func (s *schedule) spreadMove() time.Duration {
-	members := max(s.members(), 1)
+	members := max(s.pool.Size(), 1)
 	return rand.N(min(time.Duration(members)*MoveStagger, time.Duration(scale(members))*ServerUpStagger))
 }
 
 // spreadUrgent returns the random delay for an urgent retry. It is like spreadMove, but is capped,
 // so that it never exceeds the longest delay of a normal retry.
 func (s *schedule) spreadUrgent() time.Duration { return s.spreadMove() % (2 * pushRetryLarge) }
-
-func (s *schedule) members() int {
-	if s.size == nil {
-		return 0
-	}
-	return s.size()
-}
 
 // scale returns the factor by which jitter is multiplied in a cluster of the given size.
 func scale(members int) int {

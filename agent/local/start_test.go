@@ -32,7 +32,7 @@ func configured(t *testing.T, folder string, services ...check.Registration) *Re
 		conn, peer := net.Pipe()
 		return conn, peer.Close()
 	}
-	r, err := New(Config{Node: testNode, DataDir: folder, DialCheck: dial, Logger: slog.New(slog.DiscardHandler)})
+	r, err := newRegistry(Config{Node: testNode, DataDir: folder, DialCheck: dial, Logger: slog.New(slog.DiscardHandler)})
 	if err == nil {
 		err = r.Load(services, nil)
 	}
@@ -88,7 +88,7 @@ func TestRebootEndsResults(t *testing.T) {
 				return check.Definition{ID: id, TTL: time.Hour, Status: health.Passing}
 			}
 			start := func(boot string) *Registry {
-				r, err := New(Config{Node: testNode, DataDir: folder, Logger: slog.New(slog.DiscardHandler)})
+				r, err := newRegistry(Config{Node: testNode, DataDir: folder, Logger: slog.New(slog.DiscardHandler)})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/local/localtest"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -108,7 +109,7 @@ func TestFullSyncTimes(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cat := newFakeCatalog()
-			r := open(t, Config{Members: func() int { return c.members }})
+			r := open(t, Config{Pool: localtest.Agent{Members: c.members}})
 			began := time.Now()
 			stop := running(r, cat)
 			time.Sleep(100 * time.Minute)
@@ -539,7 +540,7 @@ func TestFirstSyncIsAnnounced(t *testing.T) {
 			cat, calls := newFakeCatalog(), make(chan struct{}, 1000)
 			cat.setDown(c.all)
 			cat.setFault(func(*health.Register) error { return c.writes })
-			defer running(open(t, Config{Synced: func() { calls <- struct{}{} }}), cat)()
+			defer running(open(t, Config{Cluster: onSync{do: func() { calls <- struct{}{} }}}), cat)()
 			settle(time.Second)
 			early := len(calls)
 			settle(5 * time.Minute)

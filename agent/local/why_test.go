@@ -392,7 +392,7 @@ func TestDenied(t *testing.T) {
 			return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied"}
 		}
 		var blocked []string
-		r := open(t, Config{Tokens: fakeTokens{}, Blocked: func(what, change string) { blocked = append(blocked, what+"."+change) }})
+		r := open(t, Config{Tokens: fakeTokens{}, Metrics: onBlocked{do: func(what, change string) { blocked = append(blocked, what+"."+change) }}})
 		defer running(r, cat)()
 		for _, id := range []string{"web-1", "web-2"} {
 			if err := r.AddService(t.Context(), authorizer, web(id), false); err != nil {

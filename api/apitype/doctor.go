@@ -128,3 +128,13 @@ func (d *Diagnosis) Evidence() *verdict.Diagnosis {
 	}
 	return out
 }
+
+// XDSRejection is a resource whose latest version a connected xDS client has rejected.
+type XDSRejection struct {
+	// Resource is the name of the rejected assignment, and Service is the assignment's service. If
+	// listeners or clusters were rejected, Resource is their type URL and Service is empty.
+	Resource, Service string
+	// Address is the client's address, Node is its node ID, and Reason is its error message. The
+	// client can put any text in Node and Reason.
+	Address, Node, Reason string
+}

@@ -46,6 +46,9 @@ type Why interface {
 	// empty kind means type A. An error with code [mvcc.Invalid] means that the query is invalid,
 	// or that the agent serves no DNS.
 	WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind string) (*DNSReasons, mvcc.Meta, error)
+	// DiscoveryCache returns the status of the agent's cache of discovery results. The status is
+	// not filtered by ACLs, and the caller may modify it.
+	DiscoveryCache() DiscoveryCache
 }
 
 // The types below are encoded directly as JSON responses. Their empty lists are never nil, so that

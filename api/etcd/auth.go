@@ -25,7 +25,7 @@ func (s *server) token(ctx context.Context) (string, error) {
 	if !s.ACLEnabled {
 		return "", nil
 	}
-	return s.Token(secretOf(ctx), clientOf(ctx).tls)
+	return s.Tokens.Token(secretOf(ctx), clientOf(ctx).tls)
 }
 
 // denial logs why a call was denied, and returns the etcd error that makes the client react
@@ -37,7 +37,7 @@ func (s *server) token(ctx context.Context) (string, error) {
 //     that has a password, but has not needed it so far, then authenticates.
 //   - "Permission denied" otherwise.
 func (s *server) denial(ctx context.Context, reason error) error {
-	s.Denied(clientOf(ctx).String(), reason)
+	s.Port.Denied(clientOf(ctx).String(), reason)
 	if secret := secretOf(ctx); secret != "" {
 		if _, err := s.Store.Resolve(secret); err != nil {
 			return rpctypes.ErrGRPCInvalidAuthToken
@@ -62,7 +62,7 @@ func (s *server) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*
 	empty := &etcd.Read{Op: etcd.Op{Txn: &etcd.Transaction{}}}
 	result, _, err := s.Store.Read(ctx, mvcc.ReadOptions{Token: r.Password}, empty)
 	if mvcc.CodeOf(err) == mvcc.Denied {
-		s.Denied(clientOf(ctx).String(), err)
+		s.Port.Denied(clientOf(ctx).String(), err)
 		return nil, rpctypes.ErrGRPCAuthFailed
 	}
 	if err != nil {

@@ -23,13 +23,10 @@ type Config struct {
 	Listeners []net.Listener
 	Store     Store
 	Cluster   Cluster
-	// Budget limits the memory that large requests and responses use. It may be nil.
+	Port      Port
+	Tokens    Tokens
+	// Budget limits the memory that large requests and responses use.
 	Budget *memory.Budget
-	// Local returns this server's table without waiting for a quorum, or an error if the table must
-	// not be served. Local may be nil.
-	Local func() (*etcd.Table, error)
-	// Full reports whether the servers refuse writes for lack of memory. It may be nil.
-	Full func() bool
 	// NodeID and NodeName identify this server.
 	NodeID, NodeName string
 
@@ -40,19 +37,26 @@ type Config struct {
 
 	// ACLEnabled reports whether requests are subject to ACLs.
 	ACLEnabled bool
-	// Token maps a client's credentials to an ACL token. secret is empty if the client sent none,
-	// and cs is nil without TLS.
-	Token func(secret string, cs *tls.ConnectionState) (string, error)
 	// Audit is the audit log, or nil if calls are not audited.
-	Audit *audit.Log
+	Audit  *audit.Log
+	Logger *slog.Logger
+}
+
+// Tokens maps the credentials of clients to ACL tokens.
+type Tokens interface {
+	// Token returns a client's ACL token. secret is empty if the client sent none, and cs is nil
+	// without TLS.
+	Token(secret string, cs *tls.ConnectionState) (string, error)
+}
+
+// Port records the outcomes of the requests at the etcd port.
+type Port interface {
 	// Denied logs the reason for a denial, which etcd's fixed error text cannot carry.
-	Denied func(client string, err error)
-	// Failed is called with each error that a client receives, except denials. It may be nil, and
-	// must not block.
-	Failed func(client string, err error)
+	Denied(client string, err error)
+	// Failed is called with each error that a client receives, except denials. It must not block.
+	Failed(client string, err error)
 	// Measure records the metrics of a finished request.
-	Measure func(op string, began time.Time, failed bool)
-	Logger  *slog.Logger
+	Measure(op string, began time.Time, failed bool)
 }
 
 // Store is the replicated state of a server.
@@ -66,6 +70,11 @@ type Store interface {
 	// Table returns the etcd table without checking ACLs. w is woken if a snapshot replaces the
 	// table.
 	Table(ctx context.Context, mode mvcc.Mode, w *mvcc.Watch) (*etcd.Table, error)
+	// LocalTable returns this server's table even if the server has not reached a quorum since it
+	// started. It returns an error if the table must not be served.
+	LocalTable() (*etcd.Table, error)
+	// Full reports whether the servers refuse writes for lack of memory.
+	Full() bool
 	// Authorize checks a query without evaluating it.
 	Authorize(token string, q any) error
 	// Resolve validates a token and returns its permissions, or nil if ACLs are disabled. It

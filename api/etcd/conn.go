@@ -48,7 +48,7 @@ func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) 
 	waiting, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	keep := context.AfterFunc(waiting, func() { conn.Close() })
-	c := &clientConn{Conn: conn, unread: make([]byte, len(http2Start)), denied: s.Denied}
+	c := &clientConn{Conn: conn, unread: make([]byte, len(http2Start)), denied: s.Port.Denied}
 	if _, err := io.ReadFull(conn, c.unread); err != nil || !keep() {
 		return // the deferred cancel closes the connection
 	}

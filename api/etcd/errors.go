@@ -68,10 +68,10 @@ func (s *server) clientError(ctx context.Context, err error) error {
 	return rpctypes.ErrGRPCTimeout // a write may or may not have been applied
 }
 
-// reportFailure passes an error to [Config.Failed], unless the client has ended the call.
+// reportFailure passes an error to [Port.Failed], unless the client has ended the call.
 func (s *server) reportFailure(ctx context.Context, err error) {
-	if err != nil && s.Failed != nil && ctx.Err() == nil && mvcc.CodeOf(err) != mvcc.Denied && !errors.Is(err, io.EOF) {
-		s.Failed(clientOf(ctx).String(), err)
+	if err != nil && ctx.Err() == nil && mvcc.CodeOf(err) != mvcc.Denied && !errors.Is(err, io.EOF) {
+		s.Port.Failed(clientOf(ctx).String(), err)
 	}
 }
 

@@ -58,7 +58,7 @@ func (s *server) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) (err error
 func (s *server) keepAlive(stream pb.Lease_LeaseKeepAliveServer, id int64) error {
 	began := time.Now()
 	lease, err := s.leaseTime(stream.Context(), &etcd.KeepAlive{ID: id})
-	s.Measure("lease_keep_alive", began, err != nil)
+	s.Port.Measure("lease_keep_alive", began, err != nil)
 	if err != nil {
 		return err
 	}

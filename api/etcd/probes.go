@@ -22,7 +22,7 @@ type probe struct {
 
 func (s *server) routeProbes(mux *http.ServeMux) {
 	serializable := func(ctx context.Context) error {
-		_, err := s.localTable(ctx)
+		_, err := s.Store.LocalTable()
 		return err
 	}
 	linearizable := func(ctx context.Context) error {
@@ -43,16 +43,8 @@ func (s *server) routeProbes(mux *http.ServeMux) {
 	}
 }
 
-// localTable returns the table even if this server has not reached a quorum since it started.
-func (s *server) localTable(ctx context.Context) (*etcd.Table, error) {
-	if s.Local == nil {
-		return s.Store.Table(ctx, mvcc.Stale, nil)
-	}
-	return s.Local()
-}
-
 func (s *server) checkCorruption(ctx context.Context) error {
-	t, err := s.localTable(ctx)
+	t, err := s.Store.LocalTable()
 	if errors.Is(err, imports.ErrInProgress) {
 		return nil
 	} else if err != nil {

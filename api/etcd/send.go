@@ -105,7 +105,7 @@ func (ws *watchStream) sendFragment(w *watch, events []event, more bool) error {
 	for _, e := range events {
 		size += e.size()
 	}
-	if size <= memory.Small || ws.Budget == nil {
+	if size <= memory.Small {
 		return ws.stream.Send(withEvents(response, events))
 	}
 	body := grpcbudget.Body{

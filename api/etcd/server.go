@@ -132,7 +132,7 @@ func (s *server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 // finish records a call's metrics and returns its error as the client gets it.
 func (s *server) finish(ctx context.Context, method string, began time.Time, err error) error {
 	if op := methods[method].op; op != "" {
-		s.Measure(op, began, err != nil)
+		s.Port.Measure(op, began, err != nil)
 	}
 	if status.Code(err) == codes.Unimplemented {
 		return unsupported(method)

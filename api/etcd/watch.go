@@ -197,7 +197,7 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest, t *etcd.Table) {
 		fragment: r.Fragment, progress: r.ProgressNotify, subscriber: &ws.subscriber,
 	}
 	err := ws.admit(w)
-	ws.Measure("watch", began, err != nil)
+	ws.Port.Measure("watch", began, err != nil)
 	if err != nil {
 		ws.notices = append(ws.notices, &pb.WatchResponse{WatchId: noWatchID, Created: true, Canceled: true, CancelReason: err.Error()})
 		return

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
 	"runtime"
 	"slices"
 	"strings"
@@ -19,9 +20,13 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-sd/muster/api/internal/grpcbudget"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
 )
@@ -47,13 +52,21 @@ func withRig(t *testing.T, test func(*rig)) {
 		r := &rig{t: t, requests: make(chan *pb.WatchRequest, 100), responses: make(chan *pb.WatchResponse), done: make(chan error, 1)}
 		r.table.Store(etcd.NewTable())
 		s := &server{Config: Config{
-			Store: r, Cluster: r, MaxRequestBytes: 1000, ProgressNotifyInterval: 5 * time.Second, Measure: func(string, time.Time, bool) {},
+			Store: r, Cluster: r, Port: r, Budget: testBudget(), MaxRequestBytes: 1000, ProgressNotifyInterval: 5 * time.Second,
 		}}
 		go func() { r.done <- s.Watch(r) }()
 		defer close(r.requests)
 		test(r)
 	})
 }
+
+func testBudget() *memory.Budget {
+	return memory.NewAgentBudget(func() memory.Limit { return memory.None })
+}
+
+func (*rig) Denied(string, error)            {}
+func (*rig) Failed(string, error)            {}
+func (*rig) Measure(string, time.Time, bool) {}
 
 func (r *rig) Authorize(string, any) error {
 	if r.denied.Load() {
@@ -72,7 +85,9 @@ func (r *rig) Table(context.Context, mvcc.Mode, *mvcc.Watch) (*etcd.Table, error
 }
 
 func (r *rig) Context() context.Context {
-	return metadata.NewIncomingContext(r.t.Context(), metadata.Pairs("hasleader", "true"))
+	socket, _ := net.Pipe()
+	ctx := peer.NewContext(r.t.Context(), &peer.Peer{Addr: &client{Client: grpcbudget.NewClient(socket), address: "192.0.2.1:1"}})
+	return metadata.NewIncomingContext(ctx, metadata.Pairs("hasleader", "true"))
 }
 
 func (r *rig) Recv() (*pb.WatchRequest, error) {
@@ -80,6 +95,16 @@ func (r *rig) Recv() (*pb.WatchRequest, error) {
 		return request, nil
 	}
 	return nil, io.EOF
+}
+
+// SendMsg receives a large response, which the server has already encoded.
+func (r *rig) SendMsg(m any) error {
+	buffers, response := m.(*grpcbudget.Encoded).Take(), new(pb.WatchResponse)
+	defer buffers.Free()
+	if err := proto.Unmarshal(buffers.Materialize(), response); err != nil {
+		return err
+	}
+	return r.Send(response)
 }
 
 func (r *rig) Send(response *pb.WatchResponse) error {

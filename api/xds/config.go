@@ -19,7 +19,7 @@ import (
 
 // Config configures a [Server].
 type Config struct {
-	// Budget limits the memory that large responses use. It may be nil.
+	// Budget limits the memory that large responses use.
 	Budget *memory.Budget
 	// Audit is the audit log, or nil if denials are not audited.
 	Audit *audit.Log
@@ -27,25 +27,50 @@ type Config struct {
 	// Zone is the zone that is assumed for clients that do not send their own. It may be empty.
 	Zone string
 	// Host is the agent's advertised address; see [health.Caller.Host].
-	Host netip.Addr
-	// Settings returns the current settings.
-	Settings func() Settings
-	// Resolve returns the permissions of a token. It is nil if ACLs are disabled.
-	Resolve func(ctx context.Context, token string) (*acl.Authorizer, error)
-	// Consumers records the clients of each service. It may be nil.
+	Host     netip.Addr
+	Settings Settings
+	// Access and Tokens are nil if ACLs are disabled.
+	Access Access
+	Tokens Tokens
+	// Consumers records the clients of each service.
 	Consumers consumer.Recorder
-	// Count increments a counter.
-	Count  func(metric string)
-	Logger *slog.Logger
+	Metrics   Metrics
+	Logger    *slog.Logger
 }
 
-// Settings can change while the server runs.
-type Settings struct {
-	// OnlyPassing omits instances whose checks are in the warning state, in addition to critical
-	// ones.
-	OnlyPassing bool
-	// DefaultToken is the ACL token for clients that send no token.
-	DefaultToken string
+// Settings provides the settings that a reload can change.
+type Settings interface {
+	// OnlyPassing reports whether instances whose checks are in the warning state are omitted, in
+	// addition to critical ones.
+	OnlyPassing() bool
+}
+
+// Access resolves ACL tokens to their permissions.
+type Access interface {
+	Authorizer(ctx context.Context, token string) (*acl.Authorizer, error)
+}
+
+// Tokens provides the agent's ACL tokens, which can change while the server runs.
+type Tokens interface {
+	// Default returns the token for clients that send no token.
+	Default() string
+}
+
+// Metrics counts events.
+type Metrics interface{ Count(name string) }
+
+// settings holds the values of everything that can change while the server runs.
+type settings struct {
+	onlyPassing  bool
+	defaultToken string
+}
+
+func (c *Config) settings() settings {
+	s := settings{onlyPassing: c.Settings.OnlyPassing()}
+	if c.Tokens != nil {
+		s.defaultToken = c.Tokens.Default()
+	}
+	return s
 }
 
 // Store evaluates a [health.ServiceQuery]. It must return an error rather than an empty result

@@ -17,9 +17,9 @@ func (s *stream) lookup(name string) (consumer.Lookup, bool) {
 	q := queryOf(name)
 	l := consumer.Lookup{
 		Service: q.Service, Selector: name, Tags: consumer.JoinTags(q.Tags), Channel: consumer.XDS, Address: from.Addr(),
-		Token: cmp.Or(s.token, s.config.Settings().DefaultToken), Program: s.node,
+		Token: cmp.Or(s.token, s.config.settings().defaultToken), Program: s.node,
 	}
-	return l, s.config.Consumers != nil && l.Service != ""
+	return l, l.Service != ""
 }
 
 // record lists the client as a consumer of the service behind the resource name. sub must have a

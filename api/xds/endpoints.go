@@ -18,28 +18,6 @@ type endpoint struct {
 	weight   uint64
 }
 
-// Omits returns the reason why an instance cannot be an xDS endpoint, or "" if it can. Such an
-// instance must be left out, because clients would reject all endpoints of the service because of
-// it.
-func Omits(e *health.Entry) string {
-	_, reason := addressOf(e, "")
-	return reason
-}
-
-// addressOf returns the main IP address of an instance with the named port, or the reason why it
-// has none. The empty name selects the default port.
-func addressOf(e *health.Entry, portName string) (netip.AddrPort, string) {
-	switch port, p := e.Service.PortNamed(portName), e.Published(); {
-	case port < 1 || port > math.MaxUint16:
-		return netip.AddrPort{}, "it has no port"
-	case p.MainIP.IsValid():
-		return netip.AddrPortFrom(p.MainIP, uint16(port)), ""
-	case p.Main == "":
-		return netip.AddrPort{}, "it has no address"
-	}
-	return netip.AddrPort{}, "its address is a host name"
-}
-
 // endpointsOf returns the endpoints for a caller. Their addresses are distinct, their
 // weights are positive and sum to at most 32 bits, and their priorities have no gaps. Clients would
 // reject the whole list if it contained a host name, a duplicate address, a zero weight or a gap in
@@ -47,12 +25,12 @@ func addressOf(e *health.Entry, portName string) (netip.AddrPort, string) {
 func endpointsOf(entries []health.Entry, caller health.Caller) []endpoint {
 	var out []endpoint
 	places := map[netip.AddrPort]int{}
-	caller.Reaches = func(e *health.Entry) bool { return Omits(e) == "" }
+	caller.Reaches = func(e *health.Entry) bool { return e.XDSOmission() == "" }
 	priority := uint32(0)
 	for _, tier := range health.Distribute(entries, caller).Tiers {
 		before := len(out)
 		for _, s := range tier {
-			address, _ := addressOf(s.Entry, caller.Port)
+			address, _ := s.Entry.Endpoint(caller.Port)
 			e := endpoint{address, strings.ToValidUTF8(s.Entry.Zone(), "?"), priority, uint64(max(s.Weight, 1))}
 			switch at, duplicate := places[address]; {
 			case !duplicate:

@@ -26,7 +26,7 @@ func TestAssignments(t *testing.T) {
 	tagged.Service.TaggedAddresses = map[string]catalog.ServiceAddress{"lan_ipv4": {Address: "10.0.0.7"}}
 	additional := entry("", 6, 1, "")
 	additional.Service.TaggedAddresses = map[string]catalog.ServiceAddress{"lan_ipv6": {Address: "fd00::6"}}
-	if got, _ := addressOf(&additional, ""); got.String() != "10.0.0.1:6" {
+	if got, _ := additional.Endpoint(""); got.String() != "10.0.0.1:6" {
 		t.Errorf("an instance with an additional address is at %v, want its node's address", got)
 	}
 	for _, tt := range []struct {

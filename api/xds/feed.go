@@ -55,7 +55,7 @@ type update struct {
 type feeds struct {
 	store    Store
 	host     netip.Addr
-	settings func() Settings
+	settings func() settings
 	running  sync.WaitGroup
 
 	mu    sync.Mutex
@@ -63,7 +63,7 @@ type feeds struct {
 }
 
 func newFeeds(c Config) *feeds {
-	return &feeds{store: c.Store, host: c.Host, settings: c.Settings, byKey: map[feedKey]*feed{}}
+	return &feeds{store: c.Store, host: c.Host, settings: c.settings, byKey: map[feedKey]*feed{}}
 }
 
 // subscribe returns the feed for key, and starts it if necessary. The feed signals each update with
@@ -164,7 +164,7 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 		if f.woken.Swap(false) || settings != previous {
 			previous, o.Wait = settings, time.Millisecond
 		}
-		o.Token = cmp.Or(f.key.token, settings.DefaultToken)
+		o.Token = cmp.Or(f.key.token, settings.defaultToken)
 		entries, meta, err := all.read(query, o, generation, q)
 		interrupted := query.Err() != nil
 		done()
@@ -178,7 +178,7 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 			backoff.Sleep(ctx, retryDelay)
 		default:
 			o.Index, o.Wait, generation = meta.Index, queryWait, meta.Generation
-			found := endpointsOf(entries, health.Caller{Zone: f.key.zone, Host: all.host, Port: portName, OnlyPassing: settings.OnlyPassing})
+			found := endpointsOf(entries, health.Caller{Zone: f.key.zone, Host: all.host, Port: portName, OnlyPassing: settings.onlyPassing})
 			all.publish(f, &update{assignment: encodeAssignment(f.key.name, f.key.dialect, found), version: consumer.VersionOf(meta), filtered: meta.Filtered})
 		}
 	}

@@ -27,10 +27,16 @@ func (s scriptedStore) Read(ctx context.Context, _ mvcc.ReadOptions, _ any) (any
 	}
 }
 
+// quietAgent has the default settings, and counts nothing.
+type quietAgent struct{}
+
+func (quietAgent) OnlyPassing() bool { return false }
+func (quietAgent) Count(string)      {}
+
 func TestFeedPublishesOnlyChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, wake := make(scriptedStore), make(chan struct{}, 1)
-		all := newFeeds(Config{Store: store, Settings: func() Settings { return Settings{} }})
+		all := newFeeds(Config{Store: store, Settings: quietAgent{}})
 		f, _ := all.subscribe(feedKey{name: "web"}, wake)
 		other := make(chan struct{}, 1)
 		if same, _ := all.subscribe(feedKey{name: "web"}, other); same != f {
@@ -75,7 +81,7 @@ func TestFeedPublishesOnlyChanges(t *testing.T) {
 func TestNewFeedPublishesCachedResultAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, wake := make(scriptedStore), make(chan struct{}, 1)
-		all := newFeeds(Config{Store: store, Settings: func() Settings { return Settings{} }})
+		all := newFeeds(Config{Store: store, Settings: quietAgent{}})
 		f, _ := all.subscribe(feedKey{name: "web"}, wake)
 		defer all.unsubscribe(f, wake)
 		store <- result{entries: []health.Entry{entry("", 1, 1, "")}, meta: mvcc.Meta{Index: 5, Cached: true}}

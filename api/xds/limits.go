@@ -57,7 +57,7 @@ const (
 	resourceOverhead = 8
 	// leaderTimeout limits the wait for the leader's confirmation of a result.
 	leaderTimeout = time.Second
-	// settingsInterval is how often [Config.Settings] is checked for changes.
+	// settingsInterval is how often the settings and the default token are checked for changes.
 	settingsInterval = time.Second
 	// logInterval is the shortest time between two warnings of one kind.
 	logInterval = time.Second

@@ -5,23 +5,15 @@ import (
 	"maps"
 	"slices"
 	"sync"
-)
 
-// Rejection is a resource whose latest version a connected client has rejected.
-type Rejection struct {
-	// Resource is the name of the rejected assignment, and Service is the assignment's service. If
-	// listeners or clusters were rejected, Resource is their type URL and Service is empty.
-	Resource, Service string
-	// Address is the client's address, Node is its node ID, and Reason is its error message. The
-	// client can put any text in Node and Reason.
-	Address, Node, Reason string
-}
+	"github.com/muster-sd/muster/api/apitype"
+)
 
 // rejections holds the current rejections of all streams, up to maxRejections. The zero value is
 // empty.
 type rejections struct {
 	mu    sync.Mutex
-	byKey map[rejectionKey]Rejection
+	byKey map[rejectionKey]apitype.XDSRejection
 }
 
 type rejectionKey struct {
@@ -30,10 +22,10 @@ type rejectionKey struct {
 }
 
 // Rejections returns the current rejections, ordered by resource and client.
-func (s *Server) Rejections() []Rejection {
+func (s *Server) Rejections() []apitype.XDSRejection {
 	s.rejected.mu.Lock()
 	defer s.rejected.mu.Unlock()
-	return slices.SortedFunc(maps.Values(s.rejected.byKey), func(a, b Rejection) int {
+	return slices.SortedFunc(maps.Values(s.rejected.byKey), func(a, b apitype.XDSRejection) int {
 		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Address, b.Address))
 	})
 }
@@ -44,10 +36,10 @@ func (s *stream) noteRejected(resource, service, reason string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.byKey == nil {
-		all.byKey = map[rejectionKey]Rejection{}
+		all.byKey = map[rejectionKey]apitype.XDSRejection{}
 	}
 	if _, known := all.byKey[key]; known || len(all.byKey) < maxRejections {
-		all.byKey[key], s.hasRejected = Rejection{resource, service, s.address, s.node, truncate(reason)}, true
+		all.byKey[key], s.hasRejected = apitype.XDSRejection{Resource: resource, Service: service, Address: s.address, Node: s.node, Reason: truncate(reason)}, true
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/limit/memory"
 )
 
 func TestSharedChecksAreRefused(t *testing.T) {
@@ -24,7 +25,9 @@ func TestSharedChecksAreRefused(t *testing.T) {
 	}
 	ctx, stop := context.WithTimeout(t.Context(), 5*time.Second)
 	served := make(chan error)
-	server := New(Config{Logger: slog.New(slog.DiscardHandler), Settings: func() Settings { return Settings{} }, Count: func(string) {}})
+	server := New(Config{Logger: slog.New(slog.DiscardHandler), Settings: quietAgent{}, Metrics: quietAgent{},
+		Budget: memory.NewAgentBudget(func() memory.Limit { return memory.None }),
+	})
 	go func() { served <- server.Serve(ctx, []net.Listener{l}) }()
 	defer func() { stop(); <-served }()
 	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -138,7 +138,7 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 		return err
 	}
 	if r.ErrorDetail != nil {
-		s.config.Count("muster.xds.rejected")
+		s.config.Metrics.Count("muster.xds.rejected")
 		s.warn(&s.rejections, "a client rejected an update", "from", s.address, "type", truncate(r.TypeUrl), "error", truncate(r.ErrorDetail.Message))
 	}
 	switch r.TypeUrl {
@@ -211,7 +211,7 @@ func checkLength(what, value string) error {
 func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest, names []string) error {
 	s.dialect, s.node = dialectOf(r.GetNode().GetUserAgentName()), truncate(r.GetNode().GetId())
 	s.identified, s.zone = true, cmp.Or(r.GetNode().GetLocality().GetZone(), s.config.Zone)
-	if err := checkLength("node.locality.zone", s.zone); err != nil || s.config.Resolve == nil {
+	if err := checkLength("node.locality.zone", s.zone); err != nil || s.config.Access == nil {
 		return err
 	}
 	// The header takes precedence over the token in the node's metadata.
@@ -241,13 +241,13 @@ func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest, na
 func (s *stream) deny(reason error, resources ...string) error {
 	r := audit.Record{Protocol: "xds", Source: s.address, Operation: "subscribe", Objects: resources, Result: audit.Denied}
 	r.User = audit.CertificateName(grpcbudget.TLS(s.client.Context()))
-	s.config.Audit.Identify(&r, cmp.Or(s.token, s.config.Settings().DefaultToken))
+	s.config.Audit.Identify(&r, cmp.Or(s.token, s.config.settings().defaultToken))
 	s.config.Audit.Add(r)
 	return status.Error(codes.Unauthenticated, reason.Error())
 }
 
 func (s *stream) resolve(ctx context.Context) (*acl.Authorizer, error) {
-	return s.config.Resolve(ctx, cmp.Or(s.token, s.config.Settings().DefaultToken))
+	return s.config.Access.Authorizer(ctx, cmp.Or(s.token, s.config.settings().defaultToken))
 }
 
 // sendStatic sends the listeners or clusters with the given names, unless the same names were sent
@@ -318,7 +318,7 @@ func (s *stream) sendPending(batch ...*subscription) error {
 func (s *stream) logFilter(ctx context.Context, service string) {
 	s.loggedFilter = true
 	reason := fmt.Errorf("the token lacks node:read for some nodes of the service %q", service)
-	if s.config.Resolve != nil {
+	if s.config.Access != nil {
 		if token, err := s.resolve(ctx); err == nil {
 			reason = cmp.Or(token.Check(acl.Service, service, acl.Read), reason)
 		}
@@ -328,7 +328,7 @@ func (s *stream) logFilter(ctx context.Context, service string) {
 
 func (s *stream) send(typeURL string, resources []*anypb.Any) error {
 	s.responses++
-	s.config.Count("muster.xds.updates")
+	s.config.Metrics.Count("muster.xds.updates")
 	number := strconv.FormatUint(s.responses, 10)
 	response := &discovery.DiscoveryResponse{TypeUrl: typeURL, VersionInfo: number, Nonce: number}
 	size := 0

@@ -113,7 +113,7 @@ func (s *stream) keepOnly(names []string) {
 // attach gives a feed to each subscription that lacks one, if the token may read its service.
 func (s *stream) attach(ctx context.Context) (err error) {
 	var token *acl.Authorizer // nil without ACLs, and during an outage
-	if s.config.Resolve != nil {
+	if s.config.Access != nil {
 		if token, err = s.resolve(ctx); mvcc.CodeOf(err) == mvcc.Denied {
 			s.recordDenial(slices.Collect(maps.Keys(s.subscriptions)))
 			return s.deny(err)
@@ -153,7 +153,7 @@ func (s *stream) attach(ctx context.Context) (err error) {
 func (s *stream) isHidden(ctx context.Context, name string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	o := mvcc.ReadOptions{Mode: mvcc.Stale, Token: cmp.Or(s.token, s.config.Settings().DefaultToken)}
+	o := mvcc.ReadOptions{Mode: mvcc.Stale, Token: cmp.Or(s.token, s.config.settings().defaultToken)}
 	value, _, err := s.config.Store.Read(ctx, o, queryOf(name))
 	entries, _ := value.([]health.Entry)
 	return err == nil && len(entries) == 0, err

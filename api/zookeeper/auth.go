@@ -76,17 +76,13 @@ var ErrUndecided = errors.New("the ACL token must be resolved again")
 
 // access resolves the connection's current permissions. It may block, so the caller must not hold
 // the hub's lock.
-func (c *conn) access() access { return c.accessBy(c.server.config.Authorize) }
+func (c *conn) access() access { return c.resolveAccess(true) }
 
 // maySee reports, without blocking, whether the client may receive a watch event. If the token
 // cannot be resolved without blocking, maySee closes the connection. Otherwise the client would
 // miss the event without knowing.
 func (c *conn) maySee(e znode.Event, matched watchKind) bool {
-	authorize := c.server.config.AuthorizeNow
-	if authorize == nil {
-		authorize = c.server.config.Authorize
-	}
-	a := c.accessBy(authorize)
+	a := c.resolveAccess(!c.server.config.RemoteTokens)
 	if denial, ok := a.Permissions.(fixedPermissions); ok && errors.Is(denial.err, ErrUndecided) {
 		c.close(denial.err)
 	}
@@ -95,14 +91,18 @@ func (c *conn) maySee(e znode.Event, matched watchKind) bool {
 
 // refreshToken resolves the connection's token to keep it in the cache. Watch events are authorized
 // from that cache, even while the client sends nothing but pings.
-func (c *conn) refreshToken() { c.accessBy(c.server.config.AuthorizeNow) }
+func (c *conn) refreshToken() {
+	if c.server.config.RemoteTokens {
+		c.resolveAccess(false)
+	}
+}
 
-func (c *conn) accessBy(authorize func(string, *tls.ConnectionState) (Permissions, error)) access {
+func (c *conn) resolveAccess(wait bool) access {
 	creds := c.credentials.Load()
 	a := access{Permissions: fixedPermissions{}, caller: znode.Caller{Identities: creds.identities}}
-	if authorize != nil {
+	if tokens := c.server.config.Tokens; tokens != nil {
 		var err error
-		a.Permissions, err = authorize(creds.secret, creds.tls)
+		a.Permissions, err = tokens.Authorize(creds.secret, creds.tls, wait)
 		if err != nil {
 			a.Permissions = fixedPermissions{err}
 		}
@@ -132,7 +132,7 @@ func (a access) maySee(e znode.Event, matched watchKind) bool {
 // reason.
 func (c *conn) denied(err error) bool {
 	if err != nil {
-		c.server.config.Denied(c.socket.RemoteAddr().String(), err)
+		c.server.config.Port.Denied(c.socket.RemoteAddr().String(), err)
 	}
 	return err != nil
 }
@@ -161,8 +161,8 @@ func (c *conn) authenticate(r *jute.Request) error {
 }
 
 func (c *conn) checkToken(secret string) (err error) {
-	if authorize := c.server.config.Authorize; authorize != nil && secret != "" {
-		_, err = authorize(secret, nil)
+	if tokens := c.server.config.Tokens; tokens != nil && secret != "" {
+		_, err = tokens.Authorize(secret, nil, true)
 	}
 	return err
 }

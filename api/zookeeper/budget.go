@@ -96,5 +96,5 @@ func (c *conn) endReplyWith(size int, key any, encode func(*jute.Encoder)) {
 		c.close(err)
 	}
 	c.outMu.Unlock()
-	c.server.config.Measure(c.replyingTo.String(), c.received, err != nil)
+	c.server.config.Port.Measure(c.replyingTo.String(), c.received, err != nil)
 }

@@ -243,7 +243,7 @@ func (c *conn) endReply(code znode.Code) {
 		c.send()
 	}
 	c.outMu.Unlock()
-	c.server.config.Measure(c.replyingTo.String(), c.received, code != znode.OK)
+	c.server.config.Port.Measure(c.replyingTo.String(), c.received, code != znode.OK)
 	if code == znode.NoAuth {
 		c.reportFailure(errNoAuth)
 	}
@@ -252,9 +252,7 @@ func (c *conn) endReply(code znode.Code) {
 var errNoAuth = errors.New("NoAuth: the znode's ACL or the token does not allow the request")
 
 func (c *conn) reportFailure(err error) {
-	if failed := c.server.config.Failed; failed != nil {
-		failed(c.socket.RemoteAddr().String(), err)
-	}
+	c.server.config.Port.Failed(c.socket.RemoteAddr().String(), err)
 }
 
 // reply appends a reply without a body.

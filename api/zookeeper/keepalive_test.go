@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
@@ -52,7 +53,7 @@ func backlogged(t *testing.T) (net.Conn, *sessionStore, context.Context) {
 	store := &sessionStore{}
 	s := New(Config{
 		Store: store, MaxRequestBytes: 1 << 20, MaxSessionTimeout: testTimeout,
-		Logger: slog.New(slog.DiscardHandler), Measure: func(string, time.Time, bool) {},
+		Logger: slog.New(slog.DiscardHandler), Users: onePassword(""), Port: quietPort{}, Budget: testBudget(),
 	})
 	store.server = s
 	client, socket := net.Pipe()
@@ -186,4 +187,15 @@ func TestDisconnectDiscardsOutputOfEndangeredSession(t *testing.T) {
 			t.Errorf("%s: the client got %v, want a reset: %t", name, err, test.reset)
 		}
 	}
+}
+
+// quietPort records nothing.
+type quietPort struct{}
+
+func (quietPort) Denied(string, error)            {}
+func (quietPort) Failed(string, error)            {}
+func (quietPort) Measure(string, time.Time, bool) {}
+
+func testBudget() *memory.Budget {
+	return memory.NewAgentBudget(func() memory.Limit { return memory.None })
 }

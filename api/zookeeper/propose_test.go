@@ -57,7 +57,7 @@ func TestSharedEntries(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			test.store.entries = map[string]int{}
-			s := New(Config{Store: test.store})
+			s := New(Config{Store: test.store, Budget: testBudget()})
 			s.writes.Send = func(_ string, p []*proposal) ([]znode.Written, error) { return s.sendBatches(t.Context(), p) }
 			var clients sync.WaitGroup
 			for _, address := range []string{"a:1", "a:2", "a:3", "b:1"} {

@@ -31,15 +31,15 @@ func (c *conn) sasl(r *jute.Request) error {
 	if err == nil {
 		err = next.add(znode.Identity{Scheme: znode.SchemeSASL, ID: user})
 	}
-	if err == nil && c.server.config.SASLToken != nil {
-		secret, tokenErr := c.server.config.SASLToken(user)
+	if err == nil && c.server.config.Tokens != nil {
+		secret, tokenErr := c.server.config.Tokens.SASLToken(user)
 		// The token may be too new for this server. Clients do not recover from AuthFailed, so
 		// catch up with the leader and try again.
 		if tokenErr != nil {
 			if err := c.sync(); err != nil {
 				return err
 			}
-			secret, tokenErr = c.server.config.SASLToken(user)
+			secret, tokenErr = c.server.config.Tokens.SASLToken(user)
 		}
 		if tokenErr != nil && mvcc.CodeOf(tokenErr) != mvcc.Denied {
 			return tokenErr
@@ -85,10 +85,7 @@ func (c *conn) verifyDigest(nonce string, response []byte) (user, proof string, 
 	if d["nonce"] != nonce || cmp.Or(d["qop"], "auth") != "auth" || cmp.Or(d["authzid"], user) != user {
 		return "", "", errors.New("the response does not match the challenge, or names another user to act as")
 	}
-	password := ""
-	if c.server.config.SASLPassword != nil {
-		password = c.server.config.SASLPassword(user)
-	}
+	password := c.server.config.Users.SASLPassword(user)
 	// RFC 2831 hashes the user name, realm and password in ISO 8859-1 where possible, but some
 	// clients always use UTF-8. Accept both.
 	for _, encode := range []func(string) string{digestmd5.Latin1, strings.Clone} {

@@ -12,8 +12,13 @@ const (
 		`digest-uri="imap/elwood.innosoft.com",response=d388dad90d4bbd760a152321f2143af7,qop=auth`
 )
 
+// onePassword is the password of every user.
+type onePassword string
+
+func (p onePassword) SASLPassword(string) string { return string(p) }
+
 func connWithPassword(password string) *conn {
-	return &conn{server: &Server{config: Config{SASLPassword: func(string) string { return password }}}}
+	return &conn{server: &Server{config: Config{Users: onePassword(password)}}}
 }
 
 func TestVerifyDigest(t *testing.T) {

@@ -36,38 +36,52 @@ type Store interface {
 	Trusted() error
 	// Mode returns "leader", "follower" or "standalone", or "" while the server cannot serve.
 	Mode() string
+	// Followers returns the number of other voters that this leader has recently heard from.
+	Followers() int
 	// Limited reports whether a rate limit applies to writes.
 	Limited() bool
+}
+
+// Tokens resolves the credentials of clients to ACL tokens.
+type Tokens interface {
+	// Authorize returns the current permissions of the token with the given secret. If secret is
+	// empty, it returns the permissions of a connection with the given TLS state, which may be nil.
+	// Unless wait is set, it returns [ErrUndecided] instead of blocking.
+	Authorize(secret string, state *tls.ConnectionState, wait bool) (Permissions, error)
+	// SASLToken returns the secret of a SASL user's token, or "" if none is configured.
+	SASLToken(user string) (string, error)
+}
+
+// Users knows the SASL users.
+type Users interface {
+	// SASLPassword returns the password of a user, or "".
+	SASLPassword(user string) string
+}
+
+// Port records the outcomes of the requests at the ZooKeeper port.
+type Port interface {
+	// Denied logs why a request was denied, because the protocol carries only a code.
+	Denied(client string, err error)
+	// Failed is called when a client's session has expired, or its request lacks a permission. It
+	// must not block.
+	Failed(client string, err error)
+	// Measure records the metrics of a request that was answered.
+	Measure(op string, began time.Time, failed bool)
 }
 
 // Config configures a [Server].
 type Config struct {
 	Store Store
-	// Budget limits the memory of large requests, large replies and queued watch events. It may be
-	// nil.
+	Users Users
+	Port  Port
+	// Budget limits the memory of large requests, large replies and queued watch events.
 	Budget *memory.Budget
-	// Authorize returns the current permissions of the token with the given secret. If secret is
-	// empty, it returns the permissions of a connection with the given TLS state, which may be nil.
-	// Authorize is nil if ACLs are disabled.
-	Authorize func(secret string, state *tls.ConnectionState) (Permissions, error)
-	// AuthorizeNow is like Authorize, but returns [ErrUndecided] instead of blocking. It must be
-	// set if Authorize can block.
-	AuthorizeNow func(secret string, state *tls.ConnectionState) (Permissions, error)
-	// SASLPassword returns the password of a SASL user, or "". SASLToken returns the secret of the user's
-	// token, or "" if none is configured. Both may be nil.
-	SASLPassword func(user string) string
-	SASLToken    func(user string) (string, error)
+	// Tokens is nil if ACLs are disabled.
+	Tokens Tokens
+	// RemoteTokens must be set if [Tokens.Authorize] can block, as it can in a secondary datacenter.
+	RemoteTokens bool
 	// Audit is the audit log, or nil if requests are not audited.
 	Audit *audit.Log
-	// Denied logs why a request was denied, because the protocol carries only a code.
-	Denied func(client string, err error)
-	// Followers returns the number of other voters that this leader has recently heard from. It may be nil.
-	Followers func() int
-	// Failed is called when a client's session has expired, or its request lacks a permission. It
-	// may be nil, and must not block.
-	Failed func(client string, err error)
-	// Measure records the metrics of a request that was answered.
-	Measure func(op string, began time.Time, failed bool)
 
 	// Node is the server's node name, and Built the build time of the program.
 	Node  string

@@ -87,9 +87,9 @@ func (s *Server) report(word string) string {
 	line("Zxid", "", fmt.Sprintf("%#x", status.Zxid))
 	line("Mode", "zk_server_state", mode)
 	line("Node count", "zk_znode_count", status.Nodes)
-	if mode == "leader" && s.config.Followers != nil {
-		line("", "zk_followers", s.config.Followers())
-		line("", "zk_synced_followers", s.config.Followers())
+	if mode == "leader" {
+		line("", "zk_followers", s.config.Store.Followers())
+		line("", "zk_synced_followers", s.config.Store.Followers())
 	}
 	line("", "zk_watch_count", s.hub.watchCount())
 	line("", "zk_ephemerals_count", status.Ephemerals)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/local/localtest"
 	"github.com/muster-sd/muster/agent/replica/subscription"
 	"github.com/muster-sd/muster/agent/routing/forward"
 	"github.com/muster-sd/muster/agent/routing/forward/forwardtest"
@@ -117,7 +118,6 @@ func nodeOf(number int) catalog.Node {
 
 func newClient(number int, servers *serverList) (*client, error) {
 	c := &client{number: number, node: nodeOf(number), seen: make([]atomic.Int64, *watches)}
-	members := func() int { return *agents }
 	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(clientAddr(number), 0))}
 	d := rpctest.Dialer(c.node.ID, "", nil)
 	d.Servers, d.Net = servers, func(ctx context.Context, address string) (net.Conn, error) {
@@ -131,10 +131,10 @@ func newClient(number int, servers *serverList) (*client, error) {
 	c.store = forwardtest.New(forward.Config{
 		ID: c.node.ID, Datacenter: "dc1", Pool: servers, Calls: c.calls, Hold: 7 * time.Second, Now: time.Now, Timing: c.calls,
 	})
+	agent := simulatedAgent{client: c, servers: servers}
 	var err error
 	c.registry, err = local.New(local.Config{
-		Node: c.node, Members: members, Tokens: tokens{}, Logger: slog.New(slog.DiscardHandler),
-		Synced: func() { c.unsynced.set(false) }, Unsynced: func() { c.unsynced.set(true) }, Isolated: servers.isolated,
+		Node: c.node, Tokens: tokens{}, Logger: slog.New(slog.DiscardHandler), Pool: agent, Cluster: agent, Memory: agent, Metrics: agent,
 	})
 	if err != nil {
 		return nil, err
@@ -288,3 +288,15 @@ func (c *client) Deregister(ctx context.Context, o mvcc.WriteOptions, d *catalog
 }
 
 func (*client) RecordSync(context.Context, mvcc.WriteOptions, string, mvcc.Meta) error { return nil }
+
+// simulatedAgent is the surroundings of a simulated agent's local registry.
+type simulatedAgent struct {
+	localtest.Agent
+	client  *client
+	servers *serverList
+}
+
+func (a simulatedAgent) Size() int                         { return *agents }
+func (a simulatedAgent) Isolated(ctx context.Context) bool { return a.servers.isolated(ctx) }
+func (a simulatedAgent) AnnounceSync()                     { a.client.unsynced.set(false) }
+func (a simulatedAgent) AnnounceUnsynced()                 { a.client.unsynced.set(true) }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/consul/api"
 
@@ -37,7 +36,6 @@ func (c *client) initConsumers() {
 	}
 	c.consumers.surveyor = consumers.NewSurveyor(consumers.Config{
 		Table: table, Inbox: make(consumers.Inbox, 4), Members: &membership.Members{ID: c.node.ID}, Router: route.Router{Servers: c.store},
-		DNSTTL: func(string) time.Duration { return 0 },
 	})
 }
 

@@ -60,12 +60,8 @@ type Server struct {
 }
 
 // AwaitsVote reports whether this server is not an effective voter yet: it has no Raft state, or
-// its copy of the Raft configuration does not list it as a voter. It returns false for the nil
-// Server of a client agent.
+// its copy of the Raft configuration does not list it as a voter.
 func (s *Server) AwaitsVote() bool {
-	if s == nil {
-		return false
-	}
 	_, fresh := s.Replica.Node.Uninitialized()
 	return fresh || !slices.ContainsFunc(s.Replica.Node.Peers(), func(p consensus.Peer) bool { return p.ID == s.Replica.ID && p.Voter })
 }

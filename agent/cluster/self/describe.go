@@ -34,9 +34,8 @@ type Describer struct {
 	CacheCounts *clientcache.Counts
 	Certs       *certs.Store
 	// Node holds the agent's node as it should currently appear in the catalog.
-	Node *atomic.Pointer[catalog.Node]
-	// Running holds the configuration as of the last reload.
-	Running *atomic.Pointer[config.Config]
+	Node    *atomic.Pointer[catalog.Node]
+	Running *config.Running
 }
 
 // Registry reports the numbers of services and checks that are registered with this agent.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/muster-sd/muster/agent/auth/access"
 	"github.com/muster-sd/muster/agent/auth/pseudonym"
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
@@ -212,4 +213,19 @@ func withHeartbeats(ctx context.Context, send func(rpc.Reply) error, run func(co
 	cancel()
 	<-stopped
 	return result, err
+}
+
+// IdentifyWith returns the [Identify] function that resolves tokens through a. It returns nil if a
+// is nil, which means that ACLs are disabled.
+func IdentifyWith(a *access.Access) Identify {
+	if a == nil {
+		return nil
+	}
+	return func(ctx context.Context, token, service string) (accessor string, denied bool) {
+		client, err := a.Authorizer(ctx, token)
+		if err != nil {
+			return "", mvcc.CodeOf(err) == mvcc.Denied
+		}
+		return client.Accessor, service != "" && client.Check(acl.Service, service, acl.Read) != nil
+	}
 }

@@ -14,10 +14,13 @@ import (
 	"github.com/muster-sd/muster/agent/auth/access"
 	"github.com/muster-sd/muster/agent/cluster/membership"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/local/sharednode"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/routing/route"
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/dnsserver"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
@@ -79,17 +82,16 @@ type Config struct {
 	Router  route.Router
 	// Access is nil if ACLs are disabled.
 	Access *access.Access
-	// Replica and Readers are nil on a client agent.
-	Replica *replica.Store
-	Readers *Readers
+	Local  *local.Registry
+	// Replica, Readers, Shared and SharedTimers are nil on a client agent.
+	Replica      *replica.Store
+	Readers      *Readers
+	Shared       *sharednode.Member
+	SharedTimers *sharednode.Timers
+	// DNS is nil if the agent serves no DNS.
+	DNS *dnsserver.Server
 	// ServesXDS is set if the agent has an xDS port.
 	ServesXDS bool
-	// Findings returns fresh results for the checks of the instance id, or for all checks if id is
-	// empty. It looks at the given shared node, or at the agent's own node if sharedNode is empty.
-	// DNSTTL returns the configured DNS TTL of a service. Both functions must be set before
-	// [Surveyor.Run] is called.
-	Findings func(sharedNode, id string, since time.Time) map[string]check.Finding
-	DNSTTL   func(service string) time.Duration
 }
 
 // Surveyor reports an agent's consumers on request. On a server, it also collects those of other agents.
@@ -167,7 +169,7 @@ func (s *Surveyor) respond(ctx context.Context, payload []byte) {
 func (s *Surveyor) report(q *question) *report {
 	r := &report{Server: q.Server, Nonce: q.Nonce, From: s.Members.ID}
 	if c := q.Recheck; c != nil {
-		r.Findings = s.Findings(c.SharedNode, c.ID, time.Now().Add(-c.MaxAge))
+		r.Findings = s.findings(c.SharedNode, c.ID, time.Now().Add(-c.MaxAge))
 		return r
 	}
 	if q.Notes && s.Replica != nil {
@@ -176,7 +178,9 @@ func (s *Surveyor) report(q *question) *report {
 		r.Notes.Applied = applied
 	}
 	r.Listing = s.Table.list(string(q.Service), q.Target, q.Wake)
-	r.Listing.TTL = max(r.Listing.TTL, s.DNSTTL(string(q.Service)))
+	if s.DNS != nil {
+		r.Listing.TTL = max(r.Listing.TTL, s.DNS.ServiceTTL(string(q.Service)))
+	}
 	if uptime := s.Table.now(); s.ServesXDS && uptime < reconnectTime {
 		r.Listing.XDSUptime = max(uptime, 1)
 	}

@@ -184,3 +184,12 @@ func mergeFindings(into map[string]check.Finding, outcome string, r *report) str
 	}
 	return check.AgentResponded
 }
+
+// findings returns fresh results for the checks of the instance id, or for all checks if id is
+// empty. It looks at the given shared node, or at the agent's own node if sharedNode is empty.
+func (s *Surveyor) findings(sharedNode, id string, since time.Time) map[string]check.Finding {
+	if sharedNode != "" && s.Shared != nil {
+		return s.Shared.Recheck(s.SharedTimers, sharedNode, id, since)
+	}
+	return s.Local.Recheck(id, since)
+}

@@ -32,8 +32,8 @@ type heldName struct {
 	LostToken         bool `json:",omitempty"`
 }
 
-// ReportCache converts the status of a discovery cache into a [CacheReport] of limited size.
-func ReportCache(s clientcache.Status) CacheReport {
+// reportCache converts the status of a discovery cache into a [CacheReport] of limited size.
+func reportCache(s clientcache.Status) CacheReport {
 	r := CacheReport{Stale: s.Stale, Age: s.Age}
 	for _, i := range s.Held {
 		name := heldName{Node: i.Node.Name, Until: i.Until, LostToken: i.LostToken}

@@ -53,13 +53,13 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 			f.skip(checkService, "Not all services were examined: %v.", plainTimeout(err))
 			return
 		}
-		available := health.Distribute(entries, health.Caller{OnlyPassing: d.OnlyPassing()}).First() != nil
+		available := health.Distribute(entries, health.Caller{OnlyPassing: d.Running.OnlyPassing()}).First() != nil
 		out := apitype.Finding{Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + shell.Operand(s.Name)}
 		started := slices.DeleteFunc(slices.Clone(entries), func(e health.Entry) bool {
 			return d.Surveyor.Now().UnixMilli() < overview.StartingUntil(&e, f.view.StartOf)
 		})
 		starting := len(entries) - len(started)
-		failing, example, fix := failingChecks(started, d.OnlyPassing())
+		failing, example, fix := failingChecks(started, d.Running.OnlyPassing())
 		if s.WithDrain > 0 {
 			out.Fix = `Instances are drained. When they are ready, end their drains with "muster undrain".`
 		} else if s.Drained > 0 {
@@ -68,7 +68,7 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		out.Fix = cmp.Or(fix, out.Fix)
 		lost := affectedService{service: s.Name}
 		var onlyLost bool
-		lost.nodes, onlyLost = failedNodes(entries, d.OnlyPassing())
+		lost.nodes, onlyLost = failedNodes(entries, d.Running.OnlyPassing())
 		if len(lost.nodes) > 0 {
 			f.addAffectedService(lost)
 		}
@@ -114,7 +114,7 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 			continue
 		}
 		out.Summary += example
-		if d.OnlyPassing() && s.Counts.Warning > 0 {
+		if d.Running.OnlyPassing() && s.Counts.Warning > 0 {
 			out.Summary += " With dns_config.only_passing, DNS omits instances with warnings."
 		}
 		f.relate(out, related)

@@ -19,7 +19,9 @@ import (
 	"github.com/muster-sd/muster/agent/auth/access"
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/cluster/membership"
+	"github.com/muster-sd/muster/agent/cluster/operator"
 	"github.com/muster-sd/muster/agent/cluster/witness"
+	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/routing/route"
 	"github.com/muster-sd/muster/agent/transport/method"
@@ -43,12 +45,11 @@ type Doctor struct {
 	Router    route.Router
 	Store     apitype.Reader
 	Inspector *membership.Inspector
-	Autopilot func(context.Context, mvcc.ReadOptions) (apitype.AutopilotHealth, error)
+	Operator  *operator.Operator
 	Surveyor  *Surveyor
 	// Access is nil if ACLs are disabled.
-	Access *access.Access
-	// OnlyPassing reports whether DNS omits instances with warnings.
-	OnlyPassing func() bool
+	Access  *access.Access
+	Running *config.Running
 	// Witness is set on a client agent, and Responder on a server.
 	Witness   *witness.Witness
 	Responder *witness.Responder

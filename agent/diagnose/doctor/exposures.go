@@ -9,14 +9,14 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// GossipExposure is the kind code for a gossip port that accepts unencrypted traffic. Unlike the
+// gossipExposure is the kind code for a gossip port that accepts unencrypted traffic. Unlike the
 // other unprotected ports, it cannot be detected from the configuration alone.
-const GossipExposure = "gossip-unencrypted"
+const gossipExposure = "gossip-unencrypted"
 
 const serverPortExposure = "server-port-open"
 
-// MaxOldMembers limits the names in [Report.OldMembers].
-const MaxOldMembers = 10
+// maxOldMembers limits the names in [Report.OldMembers].
+const maxOldMembers = 10
 
 // exposure declares a kind of finding about an unprotected port. The remedy in k must be safe for a
 // running cluster, so it differs from the advice that an agent logs when it starts.
@@ -30,7 +30,7 @@ func switchToTLS(protocol, key string) string {
 }
 
 var exposureKinds = []*kind{
-	exposure(kind{code: GossipExposure, grantsAccess: true, title: "Any client that can reach the gossip port can join the pool, because gossip encryption is not enforced.",
+	exposure(kind{code: gossipExposure, grantsAccess: true, title: "Any client that can reach the gossip port can join the pool, because gossip encryption is not enforced.",
 		fix: "An agent that is restarted with only a key cannot rejoin. Generate one key, and enable it in " + gossipRounds + " " + oneAtATime, command: "muster keygen"}),
 	exposure(kind{code: serverPortExposure, grantsAccess: true, title: "Any client that can reach the server port can impersonate an agent.",
 		fix: "Gossip encryption also closes this port. Alternatively, enable mutual TLS in " + tlsRounds, command: newCACommand}),

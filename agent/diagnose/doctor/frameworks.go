@@ -40,9 +40,9 @@ var (
 		fix:     "Correct the application's registration or its token, and have it register again.", command: "sudo ss -tulnp"})
 )
 
-// XDSRejection returns the fault for a resource that an xDS client has rejected. service may be empty.
-func XDSRejection(service, resource, node, address, reason string) Fault {
-	return Fault{Kind: kindXDSRejected.code, Service: service, Detail: fmt.Sprintf("%.64q at %s rejected %.80q: %s", node, hostOf(address), resource, reason)}
+// xdsFault returns the fault for a resource that an xDS client has rejected.
+func xdsFault(r apitype.XDSRejection) Fault {
+	return Fault{Kind: kindXDSRejected.code, Service: r.Service, Detail: fmt.Sprintf("%.64q at %s rejected %.80q: %s", r.Node, hostOf(r.Address), r.Resource, r.Reason)}
 }
 
 // refusedFaults returns a fault for each rejected registration whose application still seems to be

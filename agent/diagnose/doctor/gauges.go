@@ -30,7 +30,7 @@ func (d *Doctor) ServiceGauges() (counts map[string]float64, names map[string][]
 	}
 	view, now := d.Inspector.Machine.View(), s.Now()
 	summary, _ := view.Summary(nil, nil, nil)
-	onlyPassing := d.OnlyPassing() || time.Since(time.Unix(s.onlyPassingAt.Load(), 0)) < missWindow
+	onlyPassing := d.Running.OnlyPassing() || time.Since(time.Unix(s.onlyPassingAt.Load(), 0)) < missWindow
 	source := overview.Source{Catalog: view.Catalog, Health: view.Health, Summary: summary, StartOf: view.StartOf, OnlyPassing: onlyPassing}
 	down := overview.DownServices(source, now.UnixMilli())
 	var vanished, failingOpen []string

@@ -30,7 +30,7 @@ func TestAgentsShareACause(t *testing.T) {
 		f.checkReport(Report{Node: node, Tokens: TokenFaults{AgentInvalid: true},
 			Exposed: []config.Exposure{{Kind: "http-plaintext"}}, Faults: []Fault{{Kind: "risky", Detail: "same"}, {Kind: "disk-low", Detail: node}}})
 	}
-	f.checkReport(Report{Node: "d", Exposed: []config.Exposure{{Kind: GossipExposure}}, Faults: []Fault{{Kind: "risky", Detail: "other"}}})
+	f.checkReport(Report{Node: "d", Exposed: []config.Exposure{{Kind: gossipExposure}}, Faults: []Fault{{Kind: "risky", Detail: "other"}}})
 	d := f.diagnosis()
 	expectCauses(t, d, "error agent-token-invalid [a b c] 3", "warning disk-low [a b c] 3", "warning gossip-unencrypted [d] 1", "warning http-plaintext [a b c] 3")
 	if token := d.Causes[0]; !strings.HasSuffix(token.Command, "=NODE:dc1") || token.Details != nil || !strings.HasSuffix(d.Findings[0].Command, "=a:dc1") {
@@ -79,7 +79,7 @@ func TestOneKindDisplacesNoOther(t *testing.T) {
 	examine := func(accepted ...string) apitype.Diagnosis {
 		f := &findings{omittedKinds: accepted}
 		for i := range 2 * maxPerCheck {
-			f.checkReport(Report{Node: fmt.Sprint(i), Exposed: []config.Exposure{{Kind: GossipExposure}}})
+			f.checkReport(Report{Node: fmt.Sprint(i), Exposed: []config.Exposure{{Kind: gossipExposure}}})
 		}
 		f.checkReport(Report{Node: "z", Exposed: []config.Exposure{{Kind: "http-open"}}})
 		return f.diagnosis()
@@ -87,14 +87,14 @@ func TestOneKindDisplacesNoOther(t *testing.T) {
 	if d := examine(); len(d.Causes) != 2 || len(d.Causes[0].Nodes) != 2*maxPerCheck || d.Findings[maxPerCheck].Node != "z" || d.Skipped != nil {
 		t.Errorf("got %+v", d)
 	}
-	d := examine(GossipExposure, kindClockSkew.code)
+	d := examine(gossipExposure, kindClockSkew.code)
 	if expectCauses(t, d, "warning http-open [z] 1"); len(d.Unchecked) != 0 || fmt.Sprint(d.Skipped) != "map[clock-skew:0 gossip-unencrypted:100]" {
 		t.Errorf("got %+v", d)
 	}
 }
 
 func TestOnlyKindsOfFindingsCanBeSkipped(t *testing.T) {
-	for kind, want := range map[string]bool{GossipExposure: true, kindFewServers.code: true, "disk-low": true, "crashed": true, "risky": false, checkPort: false, "": false} {
+	for kind, want := range map[string]bool{gossipExposure: true, kindFewServers.code: true, "disk-low": true, "crashed": true, "risky": false, checkPort: false, "": false} {
 		if err := checkKinds([]string{kind}); (err == nil) != want {
 			t.Errorf("%q: got %v", kind, err)
 		}
@@ -105,7 +105,7 @@ func TestEveryExposureHasARemedy(t *testing.T) {
 	open := []string{"192.0.2.1:1"}
 	c := config.Config{Server: true, BindAddr: netip.IPv4Unspecified(), HTTPAddrs: open, HTTPSAddrs: open}
 	c.Etcd.Addrs, c.ZooKeeper.Addrs, c.XDS.Addrs, c.AutoEncrypt.AllowTLS = open, open, open, true
-	all := append(c.Exposures(), config.Exposure{Kind: GossipExposure, Problem: "any client that can reach 192.0.2.1:8301 can join the gossip pool"})
+	all := append(c.Exposures(), config.Exposure{Kind: gossipExposure, Problem: "any client that can reach 192.0.2.1:8301 can join the gossip pool"})
 	c.ACL.Enabled = true
 	seen := map[string]bool{}
 	for _, e := range append(all, c.Exposures()...) {

@@ -109,7 +109,7 @@ func systemTimedOut() []Fault { return []Fault{{Kind: kindUnexamined.code}} }
 // agent has not applied. next is the configuration that the agent would use after a restart, or the
 // running configuration if the files cannot be loaded.
 func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
-	running := p.Running()
+	running := p.Running.Load()
 	isStream := func(path string) bool { // a pipe or device cannot be read a second time
 		info, err := os.Stat(path)
 		return err == nil && !info.Mode().IsRegular()

@@ -94,7 +94,7 @@ func TestConfigurationFiles(t *testing.T) {
 	p := &Prober{Load: func() (*config.Config, error) { return config.Load(config.Sources{Dev: true, Files: []string{file}}) }}
 	started, err := p.Load()
 	must(t, err)
-	p.Started, p.Running = started, func() *config.Config { return started }
+	p.Started, p.Running = started, running(started)
 	for text, want := range map[string][]string{
 		`retry_join = ["192.0.2.1"]`: nil,
 		`service {`:                  {"config-invalid"},
@@ -116,7 +116,7 @@ func TestAddressTemplateWithoutFiles(t *testing.T) {
 	} {
 		started, err := config.Load(config.Sources{Dev: true, HCL: []string{text}})
 		must(t, err)
-		p := &Prober{Started: started, Running: func() *config.Config { return started }, Load: func() (*config.Config, error) {
+		p := &Prober{Started: started, Running: running(started), Load: func() (*config.Config, error) {
 			return config.Load(config.Sources{Dev: true, HCL: []string{strings.Replace(text, ".2", ".3", 1)}})
 		}}
 		_, faults := p.probeConfig()
@@ -184,4 +184,10 @@ func TestMembersThatLeft(t *testing.T) {
 			t.Errorf("%s: the notes are %v", path, f.notes)
 		}
 	}
+}
+
+func running(c *config.Config) *config.Running {
+	r := new(config.Running)
+	r.Store(c)
+	return r
 }

@@ -49,10 +49,7 @@ func (p *Prober) probeInstances(ctx context.Context, n hostNetwork) []Fault {
 		}
 	}
 	faults := instanceFaults(all, p.Members.Addr().Addr(), n)
-	if p.Refused != nil {
-		faults = append(faults, refusedFaults(p.Refused(), p.Local.Services(), n)...)
-	}
-	return faults
+	return append(faults, refusedFaults(p.HTTP.RefusedRegistrations(), p.Local.Services(), n)...)
 }
 
 func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (faults []Fault) {

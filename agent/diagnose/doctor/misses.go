@@ -215,7 +215,7 @@ func (r missRecorder) Streaming(l consumer.Lookup, has func() consumer.Version, 
 // finished batch job would cause work on every agent. An agent with only_passing sends the message
 // even if it has no empty lookups.
 func (s *Surveyor) sendMisses(ctx context.Context) {
-	r := Report{Missed: s.misses.recent(), OnlyPassing: s.Prober.Running().DNS.OnlyPassing}
+	r := Report{Missed: s.misses.recent(), OnlyPassing: s.Prober.Running.OnlyPassing()}
 	if s.Server || (len(r.Missed) == 0 && !r.OnlyPassing) {
 		return
 	}

@@ -15,50 +15,73 @@ import (
 	"github.com/muster-sd/muster/agent/auth/tokens"
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/cluster/membership"
+	"github.com/muster-sd/muster/agent/cluster/snapshots"
+	"github.com/muster-sd/muster/agent/cluster/witness"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/gossip/portkey"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/local/containers"
+	"github.com/muster-sd/muster/agent/local/sharednode"
 	"github.com/muster-sd/muster/agent/process/datadir"
+	"github.com/muster-sd/muster/agent/routing/clientcache"
 	"github.com/muster-sd/muster/agent/transport/listen"
 	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/internal/audit"
 	"github.com/muster-sd/muster/internal/autojoin"
 	"github.com/muster-sd/muster/internal/incident"
 )
 
-// Prober tests an agent's own host, and its links to other members.
+// HTTPServer is the agent's HTTP API.
+type HTTPServer interface {
+	// RefusedRegistrations returns the registrations that the API has rejected.
+	RefusedRegistrations() []apitype.RefusedRegistration
+}
+
+// XDSServer is the agent's xDS server.
+type XDSServer interface {
+	// Rejections returns the updates that xDS clients have rejected.
+	Rejections() []apitype.XDSRejection
+}
+
+// Prober describes an agent, and tests its own host and its links to other members.
 type Prober struct {
-	// Started is the configuration with which the agent started, and Running returns the
-	// configuration after the latest reload. Load reads the configuration files again, and may be
-	// nil.
+	// Started is the configuration with which the agent started. Load reads the configuration files
+	// again, and is nil if the agent does not support reloads.
 	Started *config.Config
-	Running func() *config.Config
+	Running *config.Running
 	Load    func() (*config.Config, error)
 
 	Members   *membership.Members
+	Inspector *membership.Inspector
+	KeyGate   *portkey.Gate
 	Client    *rpc.Client
 	Certs     *certs.Store
 	Local     *local.Registry
+	Archives  *snapshots.Manager
 	Sockets   *listen.Sockets
+	HTTP      HTTPServer
 	Incidents *Incidents
-	// The next fields can be nil: Server on a client agent, Dir without a data directory, Tokens
-	// and Access if ACLs are disabled, and DNS if the agent serves no DNS.
-	Server *rpc.Server
-	Dir    *datadir.Dir
-	Tokens *tokens.Tokens
-	Access *access.Access
-	DNS    DNSServer
-	// Explainer is nil if the agent serves no DNS.
-	Explainer Explainer
-	// Containers is nil unless docker_services is enabled.
-	Containers *containers.Source
 
-	// Refused returns the registrations that the HTTP API has rejected. XDSFaults returns the
-	// updates that xDS clients have rejected. Both functions may be nil.
-	Refused   func() []apitype.RefusedRegistration
-	XDSFaults func() []Fault
+	// Server, Shared and Responder are nil on a client agent, and Cache is nil on a server.
+	Server    *rpc.Server
+	Shared    *sharednode.Member
+	Responder *witness.Responder
+	Cache     *clientcache.Cache
+	// The next fields are nil if the configuration disables them: Dir without a data directory,
+	// Tokens and Access without ACLs, DNS and Explainer without DNS, XDS without an xDS port,
+	// Containers without docker_services, and Audit without audit_file.
+	Dir        *datadir.Dir
+	Tokens     *tokens.Tokens
+	Access     *access.Access
+	DNS        DNSServer
+	Explainer  Explainer
+	XDS        XDSServer
+	Containers *containers.Source
+	Audit      *audit.Log
+
 	// StalledLogs returns the names of the log destinations that do not keep up. It may be nil.
 	StalledLogs func() []string
 
@@ -80,6 +103,47 @@ type Prober struct {
 	backupFaults  atomic.Int32
 	backupProbed  atomic.Int64
 	probingBackup atomic.Bool
+}
+
+// describe returns the part of the agent's report that needs no probes.
+func (p *Prober) describe() Report {
+	// Report the listeners from the initial configuration, because a reload does not change them,
+	// but take the TLS settings from the latest reload.
+	c := *p.Started
+	c.TLS = p.Running.Load().TLS
+	provesKey, oldMembers := p.KeyGate.Primary() != nil, []string(nil)
+	if provesKey && c.Server {
+		unproven := p.KeyGate.UnprovenMembers()
+		oldMembers = slices.Concat(unproven.Servers, unproven.Clients, unproven.Remote)
+		oldMembers = oldMembers[:min(len(oldMembers), maxOldMembers)]
+	}
+	r := Report{
+		Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: p.Certs.Expiring(), Rejected: p.Local.Rejections(),
+		Exposed: c.ExposuresGiven(provesKey && len(oldMembers) == 0), OldMembers: oldMembers,
+		Saves: p.Archives.Saves(), Cache: reportCache(p.Cache.Status()), DockerServices: c.DockerServices,
+	}
+	registered, heaviest := p.Local.MemoryUsage()
+	r.RegisteredBytes, r.RegisteredLimit, r.HeaviestService = registered.Bytes, registered.Capacity, heaviest
+	if at := p.Members.Addr(); !at.Addr().IsLoopback() && !(p.Members.Encrypted() && c.EncryptVerifyIncoming) {
+		r.Exposed = append(r.Exposed, config.Exposure{
+			Kind:    gossipExposure,
+			Problem: fmt.Sprintf("any client that can reach %s can join the gossip pool", at),
+			Fix:     "enable gossip encryption in three rolling restarts, as docs/operations/encryption.md#gossip-encryption describes",
+		})
+	}
+	if c.Server {
+		r.Shared, r.RefusedBy = p.Shared.Problems(), reportRefusers(p.Responder.Refusers())
+		// Only the server with the lowest memory limit reports the data size, because that server's
+		// limit restricts the whole cluster.
+		if own, lowest := p.Inspector.MemoryLimits(); own.Bytes == lowest.Bytes {
+			v := p.Inspector.Machine.View()
+			r.DataBytes, r.DataLimit, r.Stores = v.Bytes(), p.Inspector.Replica.Ceiling(), v.LargestStores()
+		}
+	}
+	if lost, cause := p.Audit.Lost(); cause != nil {
+		r.AuditFault = fmt.Sprintf("%d so far, because %v", lost, cause)
+	}
+	return r
 }
 
 // Probe runs all of the agent's probes concurrently, and adds their results to r. The probes time
@@ -117,13 +181,15 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	}
 
 	r.Faults = slices.Concat(files, cpu, crashFaults(p.Restarts), own, system, port, listeners, recursors, logged, p.probeConnections(), secrets,
-		p.probeAddresses(), p.probeHostNames(), p.probeLogs(), p.probeDiskWait(own), riskySettings(p.Running()))
+		p.probeAddresses(), p.probeHostNames(), p.probeLogs(), p.probeDiskWait(own), riskySettings(p.Running.Load()))
 	if p.Containers != nil {
 		r.Faults = append(r.Faults, containerFaults(p.Containers.Problems())...)
 		r.Faults = append(r.Faults, reachFaults(p.Local.Services(), p.Members.Addr().Addr(), members)...)
 	}
-	if p.XDSFaults != nil {
-		r.Faults = append(r.Faults, p.XDSFaults()...)
+	if p.XDS != nil {
+		for _, rejected := range p.XDS.Rejections() {
+			r.Faults = append(r.Faults, xdsFault(rejected))
+		}
 	}
 	r.Elections = p.Incidents.elections()
 	r.JoinError, r.JoinFault = p.joinError(members, joinError)
@@ -135,7 +201,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	r.OtherClusters = onePerCluster(p.Members.OtherClusters())
 	r.Moved = p.Members.Cluster.MovedWithin(newClusterWindow)
 	r.Refusals = append(refusalsOf(p.Members.ForeignServers()), r.Refusals...)
-	r.Settings = settingsOf(p.Started, p.Running(), p.Members.KeyDigests())
+	r.Settings = settingsOf(p.Started, p.Running.Load(), p.Members.KeyDigests())
 	r.Translated, r.Sources = !IsLocal(p.Members.Addr().Addr()), p.sources(members)
 	if r.Translated && p.HadAddress {
 		r.Faults = append(faultf(kindAddressGone, "%s", p.Members.Addr().Addr()), r.Faults...)
@@ -250,7 +316,7 @@ func (p *Prober) probeAddresses() (faults []Fault) {
 // has no recursors to resolve it. The fault is only a note, because a resolver in front of the
 // agent can still resolve the name.
 func (p *Prober) probeHostNames() []Fault {
-	if len(p.Started.DNSAddrs) == 0 || len(p.Running().DNS.Recursors) > 0 {
+	if len(p.Started.DNSAddrs) == 0 || len(p.Running.Load().DNS.Recursors) > 0 {
 		return nil
 	}
 	for _, s := range p.Local.Services() {

@@ -88,7 +88,7 @@ func (d *Doctor) inspectServers(ctx context.Context, o mvcc.ReadOptions, recover
 	}
 	var health apitype.AutopilotHealth
 	if _, known := d.Inspector.Node.Leader(); known && !recovery {
-		health, r.autopilotErr = d.Autopilot(ctx, o)
+		health, r.autopilotErr = d.Operator.AutopilotHealth(ctx, o)
 	}
 	calls.Wait()
 	r.stalled = health.Stalled

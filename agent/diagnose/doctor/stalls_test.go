@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/local/localtest"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -31,8 +32,11 @@ func TestWaitingRegistrationNamesTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		resume := make(chan struct{})
 		defer close(resume)
-		disk := new(vfstest.Disk)
-		registry, err := local.New(local.Config{Node: catalog.Node{Name: "n"}, DataDir: t.TempDir(), Disk: disk, Logger: slog.New(slog.DiscardHandler)})
+		disk, agent := new(vfstest.Disk), localtest.Agent{}
+		registry, err := local.New(local.Config{
+			Node: catalog.Node{Name: "n"}, DataDir: t.TempDir(), Disk: disk, Logger: slog.New(slog.DiscardHandler),
+			Pool: agent, Cluster: agent, Memory: agent, Metrics: agent,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -113,11 +113,9 @@ type Surveyor struct {
 	Server  bool
 	// History is nil on a client agent.
 	History *state.History
-	// Report returns the part of this agent's report that needs no probes. Now returns the time on
-	// the agent's wall clock.
-	Report func(context.Context) Report
-	Now    func() time.Time
-	// Prober adds the results of the agent's probes to the report.
+	// Now returns the time on the agent's wall clock.
+	Now func() time.Time
+	// Prober produces the agent's report. It must be set before [Surveyor.Run] is called.
 	Prober *Prober
 
 	mu      sync.Mutex
@@ -163,7 +161,7 @@ func (s *Surveyor) report(ctx context.Context) Report {
 	}
 	s.mu.Unlock()
 	if !running {
-		p.Report = s.Report(ctx)
+		p.Report = s.Prober.describe()
 		p.Missed = s.missed()
 		// Ignore the caller's cancellation. Other callers share this report, in which a canceled
 		// probe would look like a fault.

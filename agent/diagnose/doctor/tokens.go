@@ -121,7 +121,7 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 			faults = append(faults, faultf(kindTokenExpires, "acl.tokens.%s, at %s", key, time.Unix(0, token.ExpiresAt).UTC().Format(time.RFC3339))...)
 		}
 	}
-	configured := p.Running().ACL
+	configured := p.Running.Load().ACL
 	for key, token := range map[string]string{"agent": p.Tokens.Agent(), "dns": p.Tokens.DNS(), "default": p.Tokens.Default()} {
 		switch inFile := configured.Tokens[key]; {
 		case token == inFile, inFile == "" && key != "default" && token == p.Tokens.Default():

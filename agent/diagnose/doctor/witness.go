@@ -46,8 +46,8 @@ type RefusedBy struct {
 	First witness.ServerRefusal
 }
 
-// ReportRefusers converts a server's list of refusing agents for its report.
-func ReportRefusers(agents []witness.Refuser) (out RefusedBy) {
+// reportRefusers converts a server's list of refusing agents for its report.
+func reportRefusers(agents []witness.Refuser) (out RefusedBy) {
 	for _, agent := range agents {
 		out.Names, out.First = append(out.Names, agent.Name), agents[0].ServerRefusal
 	}

@@ -64,7 +64,7 @@ func TestServersShareRefusingAgents(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			survey := &collection{results: results{members: members, reports: map[string]received{}}, started: time.Now()}
 			for node, agents := range c.reported {
-				survey.reports[node] = received{Report: Report{RefusedBy: ReportRefusers(agents)}}
+				survey.reports[node] = received{Report: Report{RefusedBy: reportRefusers(agents)}}
 			}
 			f := &findings{examiner: "s1"}
 			f.checkRefusers(refusingAgents{"s1", c.own}.withReported(survey.results))
@@ -84,7 +84,7 @@ func TestServersShareRefusingAgents(t *testing.T) {
 
 func TestManyRefusingAgentsFitIntoAReport(t *testing.T) {
 	for name, want := range map[string]int{"app-host-0001": 1000, strings.Repeat("<", 100): 20} {
-		r := Report{RefusedBy: ReportRefusers(slices.Repeat([]witness.Refuser{{Name: name}}, 4096))}
+		r := Report{RefusedBy: reportRefusers(slices.Repeat([]witness.Refuser{{Name: name}}, 4096))}
 		r.trim()
 		if body, _ := json.Marshal(r); len(r.RefusedBy.Names) < want || len(body) > maxReportBytes/3 {
 			t.Errorf("the report has %d agents and %d bytes", len(r.RefusedBy.Names), len(body))

@@ -9,7 +9,6 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/dnsserver"
 )
 
 func TestContainerOfAnotherAgentIsOutOfReach(t *testing.T) {
@@ -20,7 +19,7 @@ func TestContainerOfAnotherAgentIsOutOfReach(t *testing.T) {
 	}
 	for address, want := range map[string]bool{"10.0.0.2": true, "10.0.0.1": false} {
 		x := explanation{
-			Explainer: &Explainer{Node: "second", DNS: func() *dnsserver.Server { return nil }},
+			Explainer: &Explainer{Node: "second"},
 			members:   map[string]gossip.Member{"second": {Addr: netip.MustParseAddr(address), Status: gossip.Alive}},
 		}
 		if got := x.instance(t.Context(), r).Warnings; strings.Contains(fmt.Sprint(got), "Docker bridge") != want {

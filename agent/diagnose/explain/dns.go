@@ -16,7 +16,7 @@ import (
 
 // WhyDNS explains this agent's response to a DNS query.
 func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind string) (*apitype.DNSReasons, mvcc.Meta, error) {
-	server := e.DNS()
+	server := e.DNS
 	if server == nil {
 		return nil, mvcc.Meta{}, &mvcc.Error{Code: mvcc.Invalid, Text: "this agent does not serve DNS: ports.dns is -1, or no DNS address is configured"}
 	}
@@ -119,7 +119,7 @@ func emptyReply(r *apitype.DNSReasons) string {
 func (e *Explainer) dnsInstances(ctx context.Context, out *apitype.DNSReasons, x *dnsserver.Explanation, seen *intersectedLookup, o mvcc.ReadOptions) error {
 	var entries []health.Entry // the instances that match the queried name
 	without := ""              // the reason to show for the other instances
-	caller := health.Caller{Zone: e.Zone, OnlyPassing: e.OnlyPassing()}
+	caller := health.Caller{Zone: e.Zone, OnlyPassing: e.Settings.OnlyPassing()}
 	switch {
 	case x.Query != "":
 		query, _ := seen.first.(*prepared.Found)
@@ -172,7 +172,7 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *apitype.DNSReasons, x
 		shown := &apitype.DNSInstance{Node: entry.Node.Name, ServiceID: s.ID, Address: cmp.Or(s.Address, entry.Node.Address), Port: s.PortNamed(x.Port), Verdict: apitype.Verdict{Checks: []string{}}}
 		out.Instances = append(out.Instances, shown)
 		entry.FailOpen = entry.FailOpen && x.Query == ""
-		verdict := byDNS(entry, x.Query == "" && e.OnlyPassing())
+		verdict := byDNS(entry, x.Query == "" && e.Settings.OnlyPassing())
 		switch {
 		case !visible[nameOf(entry)]:
 			shown.Reason, shown.Denied = denial, true

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/local/containers"
+	"github.com/muster-sd/muster/agent/local/sharednode"
 	"github.com/muster-sd/muster/agent/routing/clientcache"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api/apitype"
@@ -28,9 +29,10 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// Local provides the state of the instances registered with this agent.
-type Local interface {
-	InstanceState(id string) (local.InstanceState, bool)
+// Settings provides the settings that a reload can change.
+type Settings interface {
+	// OnlyPassing returns the current value of dns_config.only_passing.
+	OnlyPassing() bool
 }
 
 // Pool provides gossip membership.
@@ -46,20 +48,14 @@ type Pool interface {
 // service.
 type Explainer struct {
 	Store apitype.Reader
-	Local Local
+	Local *local.Registry
+	// Shared is nil on a client agent.
+	Shared *sharednode.Member
 	// Cache is a client agent's discovery cache. It is nil on a server.
 	Cache *clientcache.Cache
-	// Access is nil if ACLs are disabled.
+	// Access and Tokens are nil if ACLs are disabled. Tokens holds the agent's own tokens.
 	Access *access.Access
-	// Tokens holds the agent's own tokens, and is nil if ACLs are disabled. ServiceToken returns
-	// the token with which the agent syncs one of its instances to the catalog.
-	Tokens       *tokens.Tokens
-	ServiceToken func(id string) (token string, ok bool)
-	// Services lists the instances that are registered with this agent. The function may be nil.
-	Services func() []*catalog.Service
-	// Shared returns the instance with the given ID on this server's shared node, or nil if there
-	// is none. The function itself may be nil.
-	Shared func(id string) *catalog.Service
+	Tokens *tokens.Tokens
 	Pool   Pool
 	// Datacenter and Node are the names of this agent's datacenter and node.
 	Datacenter, Node string
@@ -67,13 +63,11 @@ type Explainer struct {
 	Zone string
 	// Host is the agent's advertised address; see [health.Caller.Host].
 	Host netip.Addr
-	// XDSOmits returns the reason why xDS omits an instance, or "" if xDS includes it. The function
-	// is nil unless the agent serves xDS.
-	XDSOmits func(*health.Entry) string
-	// OnlyPassing returns the current value of dns_config.only_passing.
-	OnlyPassing func() bool
-	// DNS returns the agent's DNS server, or nil if it has none.
-	DNS func() *dnsserver.Server
+	// ServesXDS is set if the agent has an xDS port.
+	ServesXDS bool
+	Settings  Settings
+	// DNS is nil if the agent serves no DNS.
+	DNS *dnsserver.Server
 }
 
 var _ apitype.Why = (*Explainer)(nil)
@@ -121,10 +115,10 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 // WhyInstance explains the instance with the given ID, which must be on this agent's node or on
 // this server's shared node.
 func (e *Explainer) WhyInstance(ctx context.Context, o mvcc.ReadOptions, id string) (*apitype.AgentReasons, mvcc.Meta, error) {
-	out := &apitype.AgentReasons{Agent: e.Node, OnlyPassing: e.OnlyPassing(), ServiceID: id}
+	out := &apitype.AgentReasons{Agent: e.Node, OnlyPassing: e.Settings.OnlyPassing(), ServiceID: id}
 	here, known := e.Local.InstanceState(id)
 	node := e.Node
-	if s := e.sharedInstance(id); s != nil {
+	if s := e.Shared.SharedInstance(id); s != nil {
 		node, out.Service, known = s.Node, s.Name, false
 	} else if known {
 		out.Service, out.Local = here.Service.Name, localReasons(&here)
@@ -207,7 +201,7 @@ type explanation struct {
 
 func (e *Explainer) explanation(found *state.Reasons) *explanation {
 	x := &explanation{
-		Explainer: e, onlyPassing: e.OnlyPassing(), members: map[string]gossip.Member{}, checks: map[[2]string]*apitype.CheckReasons{},
+		Explainer: e, onlyPassing: e.Settings.OnlyPassing(), members: map[string]gossip.Member{}, checks: map[[2]string]*apitype.CheckReasons{},
 		history: apitype.HistoryReach{Begins: found.Begins, Text: fmt.Sprintf("history begins at index %d", found.Begins)},
 		tokens:  ownTokens{access: e.Access, deadline: time.Now().Add(tokenTimeout), resolved: map[string]resolvedToken{}},
 	}
@@ -274,8 +268,8 @@ func (x *explanation) instance(ctx context.Context, r *state.Reason) *apitype.In
 	out.Starting = isStarting(entry, r)
 	share := x.shares[nameOf(entry)]
 	out.Share, out.Standby, out.DNS.Configured.Weight = share.Fraction, standbyText(share), share.Weight
-	if x.XDSOmits != nil && !x.remote {
-		if reason := x.XDSOmits(entry); reason != "" {
+	if x.ServesXDS && !x.remote {
+		if reason := entry.XDSOmission(); reason != "" {
 			out.XDS = "xDS omits it, because " + reason
 		}
 	}

@@ -63,7 +63,7 @@ func (x *explanation) checksTokens() bool { return x.Access != nil && x.Tokens !
 // health: an invalid service name or address, or a DNS token without permission. For a token
 // problem, it also sets the reason and the remedy.
 func (x *explanation) dnsOmission(ctx context.Context, out *apitype.DNSVerdict, e *health.Entry) {
-	if !out.Configured.Answered || x.DNS == nil || x.DNS() == nil {
+	if !out.Configured.Answered || x.DNS == nil {
 		return
 	}
 	// An invalid service name or address needs no explanation here, because out.Remark or one of
@@ -104,7 +104,7 @@ func (x *explanation) syncObstacle(ctx context.Context, here *local.InstanceStat
 		return new(x.syncProblem(here))
 	}
 	if x.checksTokens() {
-		if token, ok := x.ServiceToken(here.Service.ID); ok {
+		if token, ok := x.Local.ServiceToken(here.Service.ID); ok {
 			if fault := x.tokens.fault(ctx, token, acl.Service, here.Service.Name, acl.Write); fault != "" {
 				return &apitype.SyncProblem{Cause: "its ACL token " + fault + ", so the servers will reject its next change", Fix: x.tokenFix(token, replaceServiceToken(here))}
 			}

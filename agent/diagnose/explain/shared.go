@@ -7,16 +7,8 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 )
-
-func (e *Explainer) sharedInstance(id string) *catalog.Service {
-	if e.Shared == nil {
-		return nil
-	}
-	return e.Shared(id)
-}
 
 // sharedWarnings returns warnings for an instance on a shared node if no server is running its
 // checks, or if it has replaced a passing instance with the same ID.

@@ -16,10 +16,7 @@ import (
 // localOnly returns the instances of a service that are registered with this agent, but have not
 // been synced and are missing from inCatalog. It applies no ACLs.
 func (e *Explainer) localOnly(service string, inCatalog map[instance]bool) (list []*apitype.LocalOnlyInstance) {
-	if e.Services == nil {
-		return nil
-	}
-	for _, s := range e.Services() {
+	for _, s := range e.Local.Services() {
 		if !catalog.SameName(s.Name, service) || inCatalog[instanceOn(e.Node, s.ID)] {
 			continue
 		}

@@ -61,7 +61,7 @@ func (r *Runner) take(ctx context.Context, e Event, do func(*execution, context.
 // readJob reads the job's KV entry, and returns nil if the job has ended. If index is not zero, the
 // read is a blocking query.
 func (a *execution) readJob(ctx context.Context, index uint64) (*kv.Entry, mvcc.Meta, error) {
-	o := mvcc.ReadOptions{Token: a.cfg.Token(), Index: index, Wait: cancelWait}
+	o := mvcc.ReadOptions{Token: a.cfg.Tokens.Agent(), Index: index, Wait: cancelWait}
 	value, meta, err := a.store.Read(ctx, o, &kv.Get{Key: a.event.Root() + "job"})
 	if err != nil {
 		return nil, meta, err
@@ -90,7 +90,7 @@ func (a *execution) write(ctx context.Context, ops ...*kv.TxnOp) error {
 	for _, op := range ops {
 		t.Ops = append(t.Ops, health.TxnOp{KV: op})
 	}
-	o := mvcc.WriteOptions{Token: a.cfg.Token(), Origin: mvcc.Origin{Node: a.cfg.Node, Endpoint: "exec"}}
+	o := mvcc.WriteOptions{Token: a.cfg.Tokens.Agent(), Origin: mvcc.Origin{Node: a.cfg.Node, Endpoint: "exec"}}
 	result, err := a.store.Apply(ctx, o, t)
 	if err == nil && result.Refused() {
 		return errGone

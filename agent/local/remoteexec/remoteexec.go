@@ -20,6 +20,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/auth/tokens"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
@@ -55,8 +56,9 @@ type Store interface {
 type Config struct {
 	// Node is the name of this agent's node.
 	Node string
-	// Token returns the ACL token with which the agent reads jobs and writes their results.
-	Token  func() string
+	// Tokens provides the agent token, with which the agent reads jobs and writes their results. It
+	// is nil if ACLs are disabled.
+	Tokens *tokens.Tokens
 	Logger *slog.Logger
 }
 

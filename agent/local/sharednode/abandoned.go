@@ -17,7 +17,7 @@ import (
 // RemoveAbandoned removes the stopped instance whose address and port the instance next has just
 // registered; see [local.Registry.RemoveAbandoned].
 func (m *Member) RemoveAbandoned(ctx context.Context, o mvcc.WriteOptions, next *catalog.Service, authorize func(service string) error) {
-	v, node, at := m.view(), m.cfg.Node(), registration.Endpoint(next)
+	v, node, at := m.view(), m.cfg.Settings.SharedNode(), registration.Endpoint(next)
 	if !v.Shared.Has(node) {
 		m.cfg.Own.RemoveAbandoned(ctx, o, next, authorize)
 		return

@@ -155,10 +155,10 @@ func (c *checks) start(v *state.View, j *job) {
 		// shared node does not start the early retries again when the application registers again.
 		o.Starting = status == health.Critical
 	}
-	o.Ran = func(status health.Status, took time.Duration) { c.cfg.CheckRan(kind, status, took) }
+	o.Ran = func(status health.Status, took time.Duration) { c.cfg.Metrics.CheckRan(kind, status, took) }
 	o.Confirm = func(ctx context.Context, slow bool) bool { return c.confirm(ctx, j, &o, slow) }
 	o.Notify = func(status health.Status, output string) {
-		if c.cfg.DiscardOutput() {
+		if c.cfg.Settings.DiscardCheckOutput() {
 			output = ""
 		}
 		c.markDirty(j, &shared.Result{Status: status, Output: output})

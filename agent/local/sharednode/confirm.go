@@ -133,7 +133,7 @@ func (m *Member) sendProbes(ctx context.Context, batch []probe) (verdicts []verd
 	ctx, cancel := context.WithTimeout(ctx, batch[0].limit+probeMargin)
 	defer cancel()
 	body, _ := json.Marshal(batch) // strings and numbers always encode
-	if body, err = m.cfg.Call(ctx, batch[0].to, method.RunChecks.Request(body)); err != nil {
+	if body, err = m.cfg.Servers.Call(ctx, batch[0].to, method.RunChecks.Request(body)); err != nil {
 		return nil, err
 	}
 	if len(body) != len(batch) {
@@ -156,7 +156,7 @@ func (m *Member) ServeProbes(ctx context.Context, _ *rpc.QueryRequest, body []by
 	var runs sync.WaitGroup
 	for i, p := range batch {
 		c := v.Shared.Check(p.Node, string(p.CheckID))
-		if c == nil || c.Defined != p.Defined || !catalog.SameName(p.Node, m.cfg.Node()) {
+		if c == nil || c.Defined != p.Defined || !catalog.SameName(p.Node, m.cfg.Settings.SharedNode()) {
 			continue
 		}
 		if p.LostPort.IsValid() {

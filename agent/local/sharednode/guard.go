@@ -37,8 +37,7 @@ type Guard struct {
 	// Address is this server's advertised address, and Listeners are the addresses of all its ports.
 	Address   netip.Addr
 	Listeners []netip.AddrPort
-	// Allowed returns the current value of the setting shared_node_check_cidrs.
-	Allowed func() []netip.Prefix
+	Settings  Settings
 	// Interfaces returns the addresses of this host, like [net.InterfaceAddrs].
 	Interfaces func() ([]net.Addr, error)
 
@@ -50,7 +49,7 @@ type Guard struct {
 // Permit returns an error if a shared check may not connect to the destination. It implements
 // [check.Options.Permit].
 func (g *Guard) Permit(to check.Destination) error {
-	ip, allowed := normalizeIP(to.Addr.Addr()), g.Allowed()
+	ip, allowed := normalizeIP(to.Addr.Addr()), g.Settings.SharedCheckNetworks()
 	var reason string
 	switch {
 	case !ip.IsValid() && len(allowed) > 0:

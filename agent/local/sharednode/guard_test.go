@@ -36,7 +36,7 @@ func TestGuard(t *testing.T) {
 	} {
 		g := &Guard{
 			Address: ip("10.0.0.1"), Listeners: []netip.AddrPort{at("0.0.0.0:8500"), at("10.0.0.1:8300"), at("127.0.0.1:8600"), at("[::1]:8502")},
-			Allowed: func() []netip.Prefix { return prefixes(strings.Fields(c.allowed)...) },
+			Settings: allowing{networks: prefixes(strings.Fields(c.allowed)...)},
 			Interfaces: func() ([]net.Addr, error) {
 				return []net.Addr{&net.IPNet{IP: net.ParseIP("10.0.0.1")}, &net.IPNet{IP: net.ParseIP("172.17.0.1")}}, nil
 			},
@@ -52,3 +52,11 @@ func TestGuard(t *testing.T) {
 		}
 	}
 }
+
+// allowing provides the setting shared_node_check_cidrs.
+type allowing struct {
+	Settings
+	networks []netip.Prefix
+}
+
+func (a allowing) SharedCheckNetworks() []netip.Prefix { return a.networks }

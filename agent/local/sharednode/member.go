@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/auth/enforce"
+	"github.com/muster-sd/muster/agent/auth/tokens"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
@@ -26,21 +28,18 @@ import (
 
 // Config connects a [Member] to its server.
 type Config struct {
-	// Node returns the current value of the setting shared_node. While it is empty, the server
-	// handles registrations like an ordinary agent.
-	Node func() string
-	Self shared.Member
+	Settings Settings
+	Self     shared.Member
 	// Address is the server's advertised address.
 	Address netip.Addr
 	// Own holds the registrations on the server's own node.
 	Own     *local.Registry
 	Replica *replica.Store
-	// Apply executes a command with a caller's token.
-	Apply func(context.Context, mvcc.WriteOptions, any) (state.Result, error)
-	// Call sends an RPC to the server with the given node ID.
-	Call func(ctx context.Context, id string, request []byte) ([]byte, error)
-	// DNSReads reports whether this server's DNS token may read a node.
-	DNSReads func(node string) bool
+	Store   Store
+	Servers Servers
+	// Enforcer and Tokens are nil if ACLs are disabled.
+	Enforcer *enforce.Enforcer
+	Tokens   *tokens.Tokens
 
 	// CheckOptions holds the options that all checks have in common.
 	CheckOptions check.Options
@@ -48,16 +47,40 @@ type Config struct {
 	FileLimit uint64
 	// MemoryLimit is the memory limit in bytes, or zero.
 	MemoryLimit int64
-	// OutputInterval is the setting check_update_interval. DiscardOutput returns the current value
-	// of discard_check_output.
+	// OutputInterval is the setting check_update_interval.
 	OutputInterval time.Duration
-	DiscardOutput  func() bool
 
-	// CheckRan records the metrics of one run of a check. Count increments a counter metric that is
-	// labelled with a node name.
-	CheckRan func(kind string, status health.Status, took time.Duration)
-	Count    func(metric, node string)
-	Logger   *slog.Logger
+	Metrics Metrics
+	Logger  *slog.Logger
+}
+
+// Settings provides the settings that a reload can change.
+type Settings interface {
+	// SharedNode returns the value of shared_node. While it is empty, the server handles
+	// registrations like an ordinary agent.
+	SharedNode() string
+	// SharedCheckNetworks returns the value of shared_node_check_cidrs.
+	SharedCheckNetworks() []netip.Prefix
+	// DiscardCheckOutput returns the value of discard_check_output.
+	DiscardCheckOutput() bool
+}
+
+// Store executes commands with a caller's token.
+type Store interface {
+	Apply(context.Context, mvcc.WriteOptions, any) (state.Result, error)
+}
+
+// Servers sends RPCs to the server with a node ID.
+type Servers interface {
+	Call(ctx context.Context, id string, request []byte) ([]byte, error)
+}
+
+// Metrics records the metrics of a [Member].
+type Metrics interface {
+	// CheckRan records one run of a check.
+	CheckRan(kind string, status health.Status, took time.Duration)
+	// CountOfNode increments a counter that is labelled with a node name.
+	CountOfNode(metric, node string)
 }
 
 // Member implements a server's participation in a shared node. The HTTP API uses it in place of the
@@ -97,7 +120,7 @@ func (m *Member) Run(ctx context.Context) error {
 		// A crash may have interrupted the move of a registration to the shared node. Finish such
 		// moves even if shared_node has been unset since.
 		m.finishMoves(ctx)
-		if name := m.cfg.Node(); name != "" {
+		if name := m.cfg.Settings.SharedNode(); name != "" {
 			m.serve(ctx, name)
 		}
 	}
@@ -111,7 +134,7 @@ func (m *Member) serve(ctx context.Context, name string) {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { m.runChecks(ctx, name) })
 	tasks.Go(func() { m.moveAll(ctx, name) })
-	for ok := true; ok && m.cfg.Node() == name; ok = backoff.Sleep(ctx, heartbeatInterval) {
+	for ok := true; ok && m.cfg.Settings.SharedNode() == name; ok = backoff.Sleep(ctx, heartbeatInterval) {
 		m.noteJoin(m.heartbeat(ctx, name))
 	}
 	cancel()
@@ -159,7 +182,7 @@ func (m *Member) origin(cmd any) mvcc.Origin {
 func (m *Member) write(ctx context.Context, token string, cmd any) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	result, err := m.cfg.Apply(ctx, mvcc.WriteOptions{Token: token, Origin: m.origin(cmd)}, cmd)
+	result, err := m.cfg.Store.Apply(ctx, mvcc.WriteOptions{Token: token, Origin: m.origin(cmd)}, cmd)
 	if err != nil || result.Index == 0 {
 		return err
 	}

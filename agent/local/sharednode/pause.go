@@ -72,10 +72,10 @@ type nodeEpoch struct {
 func (t *Timers) Observe(ctx context.Context) error {
 	var before map[nodeEpoch]*silence
 	for backoff.Sleep(ctx, silenceInterval) {
-		if !t.HasLeader() {
+		if _, known := t.Raft.Leader(); !known {
 			continue
 		}
-		v, nodes, lasted := t.View(), map[nodeEpoch]*silence{}, map[nodeEpoch]time.Duration{}
+		v, nodes, lasted := t.Machine.View(), map[nodeEpoch]*silence{}, map[nodeEpoch]time.Duration{}
 		for _, row := range v.Shared.Nodes(nil) {
 			key := nodeEpoch{row.Name, v.Epoch()}
 			nodes[key] = before[key]

@@ -42,12 +42,22 @@ func viewWithExpired(expired int) *state.View {
 	return &state.View{Shared: nodes.Commit(), Health: checks.Commit()}
 }
 
+// follower is a server that does not lead.
+type follower struct {
+	view      atomic.Pointer[state.View]
+	hasLeader atomic.Bool
+}
+
+func (f *follower) View() *state.View      { return f.view.Load() }
+func (f *follower) Leading() bool          { return false }
+func (f *follower) Leader() (string, bool) { return "other", f.hasLeader.Load() }
+
 func TestNewLeaderContinuesThePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var view atomic.Pointer[state.View]
-		var hasLeader atomic.Bool
+		server := new(follower)
+		view, hasLeader := &server.view, &server.hasLeader
 		view.Store(viewWithExpired(0))
-		timers := &Timers{View: view.Load, HasLeader: hasLeader.Load, Logger: slog.New(slog.DiscardHandler)}
+		timers := &Timers{Machine: server, Raft: server, Logger: slog.New(slog.DiscardHandler)}
 		go timers.Observe(t.Context())
 		for _, step := range []struct {
 			name      string

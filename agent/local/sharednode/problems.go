@@ -7,6 +7,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 // Problems describes a server's problems with its shared node, which only that server can observe.
@@ -40,7 +42,7 @@ func (m *Member) Problems() Problems {
 	m.mu.Lock()
 	stayed, joinErr := m.unmoved, m.joinErr
 	m.mu.Unlock()
-	p := Problems{Node: m.cfg.Node()}
+	p := Problems{Node: m.cfg.Settings.SharedNode()}
 	if p.Node == "" {
 		p.Own = m.foreignInstances()
 		return p
@@ -58,7 +60,16 @@ func (m *Member) Problems() Problems {
 }
 
 func (m *Member) hiddenFromDNS(node string) bool {
-	return m.cfg.DNSReads(m.cfg.Self.Name) && !m.cfg.DNSReads(node)
+	return m.dnsReads(m.cfg.Self.Name) && !m.dnsReads(node)
+}
+
+// dnsReads reports whether this server's DNS token may read a node.
+func (m *Member) dnsReads(node string) bool {
+	if m.cfg.Enforcer == nil {
+		return true
+	}
+	caller, err := m.cfg.Enforcer.Authorizer(m.cfg.Replica.Machine.View(), m.cfg.Tokens.DNS())
+	return err == nil && caller.Decide(acl.Node, node, acl.Read).Allowed
 }
 
 // foreignInstances returns the instances that were registered with this server through the HTTP

@@ -19,7 +19,7 @@ import (
 // CatchUp waits until this server has applied every acknowledged change to the shared node, so that
 // later reads reflect those changes.
 func (m *Member) CatchUp(ctx context.Context) error {
-	if m.cfg.Node() == "" {
+	if m.cfg.Settings.SharedNode() == "" {
 		return nil
 	}
 	_, _, err := m.cfg.Replica.View(ctx, mvcc.ReadOptions{})
@@ -29,7 +29,7 @@ func (m *Member) CatchUp(ctx context.Context) error {
 // Services returns the instances of the server's own node and of the shared node, ordered by ID.
 func (m *Member) Services() []*catalog.Service {
 	own := m.cfg.Own.Services()
-	v, node := m.view(), m.cfg.Node()
+	v, node := m.view(), m.cfg.Settings.SharedNode()
 	if !v.Shared.Has(node) {
 		return own
 	}
@@ -40,7 +40,7 @@ func (m *Member) Services() []*catalog.Service {
 // Checks returns the checks of the server's own node and of the shared node, ordered by ID.
 func (m *Member) Checks() []*health.Check {
 	own := m.cfg.Own.Checks()
-	v, node := m.view(), m.cfg.Node()
+	v, node := m.view(), m.cfg.Settings.SharedNode()
 	if !v.Shared.Has(node) {
 		return own
 	}
@@ -60,7 +60,7 @@ func merge[T any](first, second []T, id func(T) string) []T {
 // node. It returns nil if neither has it.
 func (m *Member) Check(id string) *health.Check {
 	own := m.cfg.Own.Check(id)
-	if c := m.view().SharedCheck(m.cfg.Node(), id); c != nil {
+	if c := m.view().SharedCheck(m.cfg.Settings.SharedNode(), id); c != nil {
 		return c
 	}
 	return own
@@ -72,7 +72,7 @@ func (m *Member) SharedInstance(id string) *catalog.Service {
 	if m == nil {
 		return nil
 	}
-	return m.view().SharedInstance(m.cfg.Node(), id)
+	return m.view().SharedInstance(m.cfg.Settings.SharedNode(), id)
 }
 
 // WatchService returns the instance with the given ID, or nil, and a channel that signals a change
@@ -112,7 +112,7 @@ func (m *Member) AwaitChecks(ctx context.Context, id, name string) {
 // that decide its health, and the entries are ordered by ID.
 func (m *Member) Instances(id, name string) []health.Entry {
 	own := m.cfg.Own.Instances(id, name)
-	v, node := m.view(), m.cfg.Node()
+	v, node := m.view(), m.cfg.Settings.SharedNode()
 	if !v.Shared.Has(node) {
 		return own
 	}
@@ -131,7 +131,7 @@ func (m *Member) Instances(id, name string) []health.Entry {
 
 // SharedNode returns the name of the shared node, or "" if there is none or it is not in the catalog.
 func (m *Member) SharedNode(ctx context.Context) (string, error) {
-	name := m.cfg.Node()
+	name := m.cfg.Settings.SharedNode()
 	if err := m.CatchUp(ctx); err != nil || !m.view().Shared.Has(name) {
 		return "", err
 	}
@@ -151,7 +151,7 @@ func (m *Member) PlaceSession(ctx context.Context, s *session.Session) error {
 		return err
 	}
 	v := m.view()
-	n := v.Shared.Node(m.cfg.Node(), nil)
+	n := v.Shared.Node(m.cfg.Settings.SharedNode(), nil)
 	if n == nil || !slices.ContainsFunc(linked, func(id string) bool { return v.Health.Check(n.Name, id) != nil }) {
 		return nil
 	}

@@ -79,7 +79,7 @@ func (t *Timers) noteReport(c *shared.Check, status health.Status) {
 
 // forgetReports discards the recorded TTL updates of checks that have been removed or redefined.
 func (n *nodeTimers) forgetReports() {
-	table := n.View().Shared
+	table := n.Machine.View().Shared
 	for key := range n.reports.Range {
 		if c := table.Check(n.name, key.(runnerKey).id); c == nil || keyOf(c) != key {
 			n.reports.Delete(key)

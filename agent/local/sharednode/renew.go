@@ -16,7 +16,7 @@ import (
 // Heartbeat restarts the TTL of an existing member. It returns false if the server is not a member,
 // so that the command must go through the Raft log.
 func (t *Timers) Heartbeat(c *shared.Join) bool {
-	row := t.View().Shared.Node(c.Node, nil)
+	row := t.Machine.View().Shared.Node(c.Node, nil)
 	m := row.Member(c.Member.ID)
 	if m.ID == "" || m.Name != c.Member.Name {
 		return false
@@ -26,7 +26,7 @@ func (t *Timers) Heartbeat(c *shared.Join) bool {
 		return true
 	}
 	n.lastHeartbeat.Store(new(time.Now()))
-	return n.members.Renew(m, memberTTL) && t.View().Shared.Node(c.Node, nil).Member(m.ID) == m
+	return n.members.Renew(m, memberTTL) && t.Machine.View().Shared.Node(c.Node, nil).Member(m.ID) == m
 }
 
 // Report handles an update of a TTL check whose status stays the same: it restarts the TTL, and
@@ -34,7 +34,7 @@ func (t *Timers) Heartbeat(c *shared.Join) bool {
 // includes any update after the TTL has expired, because the stored check must no longer name the
 // expiry as its cause.
 func (t *Timers) Report(c *shared.Report) bool {
-	v := t.View()
+	v := t.Machine.View()
 	row, stored := v.Shared.Check(c.Node, c.CheckID), v.Health.Check(c.Node, c.CheckID)
 	t.noteReport(row, c.Status)
 	if row == nil || row.TTLSince == 0 || stored.Status != c.Status || !t.restart(row, false) {
@@ -50,7 +50,7 @@ func (t *Timers) Report(c *shared.Report) bool {
 // false if the registration must go through the Raft log.
 func (t *Timers) Register(c *shared.Register) bool {
 	for i := range c.Checks {
-		if row := t.View().Shared.Check(c.Node, c.Checks[i].Row.ID); row == nil || !t.restart(row, true) {
+		if row := t.Machine.View().Shared.Check(c.Node, c.Checks[i].Row.ID); row == nil || !t.restart(row, true) {
 			return false
 		}
 	}
@@ -67,5 +67,5 @@ func (t *Timers) restart(c *shared.Check, removal bool) bool {
 			return false
 		}
 	}
-	return t.View().Shared.Check(c.Node, c.ID) == c
+	return t.Machine.View().Shared.Check(c.Node, c.ID) == c
 }

@@ -106,7 +106,7 @@ func (c *checks) noteWritten(causes map[*job]int) {
 func (c *checks) logResults(v *state.View, results []shared.Result) {
 	for _, r := range results {
 		if r.TakenBy != "" {
-			c.cfg.Count("muster.shared.takeovers", c.name)
+			c.cfg.Metrics.CountOfNode("muster.shared.takeovers", c.name)
 			c.cfg.Logger.Warn("cannot reach the target of a shared check; reassigning the check to another member", "check", r.CheckID,
 				"member", c.view().Shared.Node(c.name, nil).Member(r.TakenBy).Name)
 		} else if r.Status == health.Critical && (v.Health.Check(c.name, r.CheckID).Status != r.Status || !v.Shared.Check(c.name, r.CheckID).HasResult) {

@@ -16,10 +16,10 @@ import (
 // lag, so only the leader can tell that the instance does not exist.
 func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() error, onShared func(node string) error) error {
 	there := m.SharedInstance(id)
-	if m.cfg.Node() == "" || (there == nil && m.cfg.Own.FileService(id)) {
+	if m.cfg.Settings.SharedNode() == "" || (there == nil && m.cfg.Own.FileService(id)) {
 		return onOwn()
 	}
-	node := m.cfg.Node()
+	node := m.cfg.Settings.SharedNode()
 	switch own := m.cfg.Own.ClientService(id); {
 	case node == "":
 		return onOwn()
@@ -48,7 +48,7 @@ func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() err
 func (m *Member) changeCheck(ctx context.Context, id string, onOwn func() error, onShared func(node string) error) error {
 	owner := "" // an empty ID sends the change to the shared node
 	if own := m.cfg.Own.Check(id); own != nil {
-		switch there := m.view().SharedCheck(m.cfg.Node(), id); {
+		switch there := m.view().SharedCheck(m.cfg.Settings.SharedNode(), id); {
 		case there == nil && (own.ServiceID == "" || m.cfg.Own.FileService(own.ServiceID) || m.SharedInstance(own.ServiceID) != nil):
 			return onOwn()
 		case there == nil || there.ServiceID == own.ServiceID:

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/replica/deadline"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health/check"
@@ -17,17 +18,26 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
+// Machine provides a server's latest state.
+type Machine interface{ View() *state.View }
+
+// Raft reports who leads the cluster.
+type Raft interface {
+	// Leading reports whether this server is the leader.
+	Leading() bool
+	// Leader returns the leader's node ID, if this server knows a leader.
+	Leader() (id string, ok bool)
+}
+
 // Timers runs the timers of all shared nodes while this server is the leader, even if the server is
 // not a member of any. It removes members that stop sending heartbeats, expires TTL checks, and
 // deregisters instances that stay critical.
 type Timers struct {
-	View    func() *state.View
-	Leading func() bool
-	// HasLeader reports whether this server knows a leader, which may be itself.
-	HasLeader func() bool
-	// Apply executes a command on behalf of the leader. cause is recorded in the history as the
-	// command's origin.
-	Apply func(ctx context.Context, cause string, cmd any) error
+	// NodeName is the name of this server.
+	NodeName string
+	Machine  Machine
+	Raft     Raft
+	Replica  *replica.Store
 	// OutputInterval is the setting check_update_interval.
 	OutputInterval time.Duration
 	Logger         *slog.Logger
@@ -76,7 +86,7 @@ func (t *Timers) Run(ctx context.Context) {
 	var before map[string]*nodeTimers
 	for ok := true; ok; ok = w.Wait(ctx, nil) && backoff.Sleep(ctx, gatherTime) {
 		w.Reset()
-		v, nodes := t.View(), map[string]*nodeTimers{}
+		v, nodes := t.Machine.View(), map[string]*nodeTimers{}
 		w.Add(v.Gone())
 		for _, row := range v.Shared.Nodes(&w) {
 			if len(row.Members) == 0 {
@@ -108,7 +118,7 @@ func (n *nodeTimers) start(ctx context.Context, tasks *sync.WaitGroup) {
 	ctx, n.stop = context.WithCancel(ctx)
 	tasks.Go(func() {
 		n.members.Run(ctx, deadline.Source[shared.Member]{
-			All: n.allMembers, Expire: n.expireMembers, Serving: n.Leading, What: "members of a shared node", Logger: n.Logger,
+			All: n.allMembers, Expire: n.expireMembers, Serving: n.Raft.Leading, What: "members of a shared node", Logger: n.Logger,
 		})
 	})
 	tasks.Go(func() {
@@ -129,7 +139,7 @@ func (n *nodeTimers) start(ctx context.Context, tasks *sync.WaitGroup) {
 		}
 	})
 	tasks.Go(func() {
-		n.outputs.run(ctx, n.name, n.OutputInterval, n.View, func(c *shared.Results) error { return n.Apply(ctx, "check_update_interval", c) })
+		n.outputs.run(ctx, n.name, n.OutputInterval, n.Machine.View, func(c *shared.Results) error { return n.apply(ctx, "check_update_interval", c) })
 	})
 }
 
@@ -144,11 +154,11 @@ func (n *nodeTimers) trackerOf(t shared.Timer) *deadline.Tracker[shared.Timer] {
 // some member has sent a heartbeat within maxSilence.
 func (n *nodeTimers) acceptsReports() bool {
 	heard := n.lastHeartbeat.Load()
-	return heard != nil && time.Since(*heard) <= maxSilence && n.Leading()
+	return heard != nil && time.Since(*heard) <= maxSilence && n.Raft.Leading()
 }
 
 func (n *nodeTimers) allMembers(w *mvcc.Watch) iter.Seq2[shared.Member, time.Duration] {
-	members := n.View().Shared.Members(n.name, w)
+	members := n.Machine.View().Shared.Members(n.name, w)
 	return func(yield func(shared.Member, time.Duration) bool) {
 		for _, m := range members {
 			if !yield(m, memberTTL) {
@@ -160,7 +170,7 @@ func (n *nodeTimers) allMembers(w *mvcc.Watch) iter.Seq2[shared.Member, time.Dur
 
 func (n *nodeTimers) expireMembers(ctx context.Context, members []shared.Member) error {
 	for _, m := range members {
-		if err := n.Apply(ctx, "leader", &shared.Leave{Node: n.name, Member: m}); err != nil {
+		if err := n.apply(ctx, "leader", &shared.Leave{Node: n.name, Member: m}); err != nil {
 			return err
 		}
 		n.Logger.Warn("a member of a shared node has stopped responding; the others run its checks", "node", n.name, "member", m.Name)
@@ -189,7 +199,7 @@ func countedTimers(c *shared.Check) iter.Seq2[shared.Timer, time.Duration] {
 func (n *nodeTimers) changedTimers(removal bool, observe func(*state.View, *mvcc.Watch)) func(*mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
 	seen := shared.NewTable()
 	return func(w *mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
-		v, changes := n.View(), map[shared.Timer]time.Duration{}
+		v, changes := n.Machine.View(), map[shared.Timer]time.Duration{}
 		if observe != nil {
 			observe(v, w)
 		}
@@ -208,7 +218,7 @@ func (n *nodeTimers) changedTimers(removal bool, observe func(*state.View, *mvcc
 }
 
 func (n *nodeTimers) expireTimers(ctx context.Context, timers []shared.Timer) error {
-	v, byCause := n.View(), map[string][]shared.Expiry{}
+	v, byCause := n.Machine.View(), map[string][]shared.Expiry{}
 	for _, timer := range timers {
 		c := v.Shared.Check(n.name, timer.CheckID)
 		if !c.Runs(timer) || v.Epoch() != n.epoch {
@@ -222,7 +232,7 @@ func (n *nodeTimers) expireTimers(ctx context.Context, timers []shared.Timer) er
 	}
 	for cause, all := range byCause {
 		for batch := range batches(all, func(e shared.Expiry) int { return len(e.Timer.CheckID) + len(e.Output) }) {
-			if err := n.Apply(ctx, cause, &shared.Expire{Node: n.name, Timers: batch}); err != nil {
+			if err := n.apply(ctx, cause, &shared.Expire{Node: n.name, Timers: batch}); err != nil {
 				return err
 			}
 			for _, e := range batch {
@@ -231,4 +241,10 @@ func (n *nodeTimers) expireTimers(ctx context.Context, timers []shared.Timer) er
 		}
 	}
 	return nil
+}
+
+// apply executes a command on behalf of the leader. cause is recorded in the history as the
+// command's origin.
+func (t *Timers) apply(ctx context.Context, cause string, cmd any) error {
+	return t.Replica.ApplyOwn(ctx, mvcc.WriteOptions{Origin: mvcc.Origin{Node: t.NodeName, Endpoint: cause}}, cmd)
 }

@@ -16,7 +16,7 @@ import (
 // otherwise on its own node. A registration on the shared node is committed to Raft when AddService
 // returns.
 func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.Registration, replace bool) error {
-	node := m.cfg.Node()
+	node := m.cfg.Settings.SharedNode()
 	if node == "" {
 		return m.cfg.Own.AddService(ctx, o, reg, replace)
 	}
@@ -81,7 +81,7 @@ func (m *Member) RemoveOwnService(ctx context.Context, o mvcc.WriteOptions, id s
 
 // AddCheck registers a check of an existing instance.
 func (m *Member) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.Definition) error {
-	node, err := m.cfg.Node(), registration.PrepareCheck(&d)
+	node, err := m.cfg.Settings.SharedNode(), registration.PrepareCheck(&d)
 	if err == nil && node != "" && (!m.cfg.Own.FileService(d.ServiceID) || m.SharedInstance(d.ServiceID) != nil) {
 		err = m.validateCheck(node, &d)
 	}
@@ -108,14 +108,14 @@ func (m *Member) RemoveCheck(ctx context.Context, o mvcc.WriteOptions, id string
 func (m *Member) UpdateTTL(ctx context.Context, o mvcc.WriteOptions, id string, status health.Status, output string) error {
 	return m.changeCheck(ctx, id, func() error { return m.cfg.Own.UpdateTTL(ctx, o, id, status, output) }, func(node string) error {
 		report := &shared.Report{Node: node, CheckID: id, Status: status}
-		if output != "" && !m.cfg.DiscardOutput() {
+		if output != "" && !m.cfg.Settings.DiscardCheckOutput() {
 			var d check.Definition
 			if c := m.view().Shared.Check(node, id); c != nil {
 				d.OutputMaxSize = c.Definition.OutputMaxSize
 			}
 			report.Output = d.CutOutput(output, m.cfg.CheckOptions.OutputMaxSize)
 		}
-		m.cfg.Count("muster.shared.reports", node)
+		m.cfg.Metrics.CountOfNode("muster.shared.reports", node)
 		return m.apply(ctx, o, report)
 	})
 }
@@ -143,6 +143,6 @@ func (m *Member) SetServiceMaintenance(ctx context.Context, o mvcc.WriteOptions,
 // the agent endpoints ignore the datacenter in a request.
 func (m *Member) apply(ctx context.Context, o mvcc.WriteOptions, cmd any) error {
 	o.Datacenter = ""
-	_, err := m.cfg.Apply(ctx, o, cmd)
+	_, err := m.cfg.Store.Apply(ctx, o, cmd)
 	return err
 }

@@ -67,14 +67,21 @@ var sharedMetrics = []metric{
 	{"muster.shared.takeovers", counter, labelled, "Checks of the shared node that this server handed over to another server, because only that server could reach their targets."},
 }
 
-// ProtocolRequests returns a function that records one request to a front end. name is "etcd" or
-// "zookeeper".
-func (r *Registry) ProtocolRequests(name string) func(op string, began time.Time, failed bool) {
-	requests, failures := "muster."+name+".request", "muster."+name+".errors"
-	return func(op string, began time.Time, failed bool) {
-		r.find(timer, requests, label{"op", op}).took(time.Since(began))
-		if failed {
-			r.find(counter, failures, label{"op", op}).add(1)
-		}
+// ProtocolMetrics records the requests to one front end.
+type ProtocolMetrics struct {
+	registry           *Registry
+	requests, failures string
+}
+
+// ProtocolRequests returns the metrics of a front end. name is "etcd" or "zookeeper".
+func (r *Registry) ProtocolRequests(name string) ProtocolMetrics {
+	return ProtocolMetrics{r, "muster." + name + ".request", "muster." + name + ".errors"}
+}
+
+// Measure records one request.
+func (m ProtocolMetrics) Measure(op string, began time.Time, failed bool) {
+	m.registry.find(timer, m.requests, label{"op", op}).took(time.Since(began))
+	if failed {
+		m.registry.find(counter, m.failures, label{"op", op}).add(1)
 	}
 }

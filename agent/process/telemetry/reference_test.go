@@ -206,8 +206,8 @@ func TestReferenceHasTheRecordedLabels(t *testing.T) {
 	r.Exceeded(true, "enforcing", false)
 	r.CheckRan("http", health.Passing, time.Millisecond)
 	r.CheckStatusChanged(&health.Check{Status: health.Passing}, health.Critical)
-	r.ProtocolRequests("etcd")("Put", time.Now(), true)
-	r.ProtocolRequests("zookeeper")("create", time.Now(), true)
+	r.ProtocolRequests("etcd").Measure("Put", time.Now(), true)
+	r.ProtocolRequests("zookeeper").Measure("create", time.Now(), true)
 	r.CountOfNode("muster.shared.reports", "shared")
 	r.SetOfNode("muster.shared.members", "shared", 1)
 	for _, s := range r.index.Load().sorted {

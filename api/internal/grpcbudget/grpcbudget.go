@@ -68,8 +68,7 @@ type codec struct{ encoding.CodecV2 }
 
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	if m, ok := v.(*Encoded); ok {
-		m.queued()
-		return m.buffers, nil
+		return m.Take(), nil
 	}
 	return c.CodecV2.Marshal(v)
 }
@@ -79,6 +78,12 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 type Encoded struct {
 	buffers mem.BufferSlice
 	queued  func() bool
+}
+
+// Take passes the buffers of the message to the caller, who must free them after sending.
+func (m *Encoded) Take() mem.BufferSlice {
+	m.queued()
+	return m.buffers
 }
 
 // Body is the large part of a message.

@@ -14,7 +14,7 @@ import (
 // [Claim], waits until that is granted, and later releases the resulting [Reservation].
 //
 // Claims are granted in arrival order. A claim that exceeds the whole capacity is granted once no
-// other claim is held. A nil Budget grants everything.
+// other claim is held.
 type Budget struct {
 	capacity func() int64
 	clients  *Quota
@@ -58,12 +58,7 @@ func NewAgentBudget(limit func() Limit) *Budget {
 
 // Clients returns the quota for memory that clients hold between requests, such as connections and
 // watches. It is nil unless b came from [NewAgentBudget].
-func (b *Budget) Clients() *Quota {
-	if b == nil {
-		return nil
-	}
-	return b.clients
-}
+func (b *Budget) Clients() *Quota { return b.clients }
 
 // Claim describes memory that an operation needs.
 type Claim struct {
@@ -122,7 +117,7 @@ type Reservation struct {
 
 // Reserve waits until a claim is granted. It fails with [mvcc.RetryLater] if that takes too long.
 func (b *Budget) Reserve(ctx context.Context, c Claim) (*Reservation, error) {
-	if b == nil || c.Bytes <= Small {
+	if c.Bytes <= Small {
 		return nil, nil
 	}
 	b.mu.Lock()
@@ -149,9 +144,6 @@ func (b *Budget) Reserve(ctx context.Context, c Claim) (*Reservation, error) {
 // The dispatcher of ZooKeeper watch notifications uses Overdraw, and disconnects the watching
 // clients if it fails.
 func (b *Budget) Overdraw(c Claim) (*Reservation, error) {
-	if b == nil {
-		return nil, nil
-	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.used+b.urgent+int64(c.Bytes) > b.capacity()*3/2 {

@@ -6,9 +6,6 @@ import "time"
 // reservation is released. The operation is never aborted just for being slow. Only [Budget.Retire]
 // and [Budget.Reclaim] call abort, when its version keeps too many replaced rows alive.
 func (b *Budget) Pin(abort func()) *Reservation {
-	if b == nil {
-		return nil
-	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	r := &Reservation{budget: b, charge: &charge{users: 1}, abort: abort, pin: true}
@@ -42,9 +39,6 @@ func (b *Budget) Retire(bytes int64, limit func() int64) {
 // It reports whether it waited for any reader. If so, the caller should collect garbage, and call
 // Reclaim again if that frees too little.
 func (b *Budget) Reclaim(bytes int64) bool {
-	if b == nil {
-		return false
-	}
 	b.mu.Lock()
 	if most := b.mostOutlasted(); b.ending == nil && most >= bytes {
 		// Also abort the readers that may be keeping more than half as many replaced rows as the

@@ -18,21 +18,27 @@ func (allowAll) CheckExists(string) error { return nil }
 func (allowAll) CheckRead(string) error   { return nil }
 func (allowAll) CheckOp(*znode.Op) error  { return nil }
 
+// tokensFunc allows everything to each token for which it returns nil.
+type tokensFunc func(secret string, wait bool) error
+
+func (tokensFunc) SASLToken(string) (string, error) { return "", nil }
+func (f tokensFunc) Authorize(secret string, _ *tls.ConnectionState, wait bool) (zookeeper.Permissions, error) {
+	return allowAll{}, f(secret, wait)
+}
+
 func TestEventsDoNotWaitForTokens(t *testing.T) {
 	var watching, evicted atomic.Bool
 	withTokens := func(c *zookeeper.Config) {
-		c.Authorize = func(secret string, _ *tls.ConnectionState) (zookeeper.Permissions, error) {
-			if secret != "" && watching.Load() {
-				t.Error("an event used the function that may block")
+		c.RemoteTokens = true
+		c.Tokens = tokensFunc(func(secret string, wait bool) error {
+			if wait && secret != "" && watching.Load() {
+				t.Error("an event made a call that may block")
 			}
-			return allowAll{}, nil
-		}
-		c.AuthorizeNow = func(string, *tls.ConnectionState) (zookeeper.Permissions, error) {
-			if evicted.Load() {
-				return nil, zookeeper.ErrUndecided
+			if !wait && evicted.Load() {
+				return zookeeper.ErrUndecided
 			}
-			return allowAll{}, nil
-		}
+			return nil
+		})
 	}
 	withServer(t, func(_ *testing.T, f *fixture) {
 		writer, watcher := f.connect(), f.connect()

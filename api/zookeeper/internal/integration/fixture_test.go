@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api/zookeeper"
+	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -40,7 +41,8 @@ func withServer(t *testing.T, test func(*testing.T, *fixture), options ...func(*
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{t: t, sockets: make(chan net.Conn), tree: znode.NewTable()}
 		config := zookeeper.Config{
-			Store: f, Measure: func(string, time.Time, bool) {}, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
+			Store: f, Users: f, Port: f, Budget: memory.NewAgentBudget(func() memory.Limit { return memory.None }),
+			Logger:          slog.New(slog.NewTextHandler(&f.log, nil)),
 			MaxRequestBytes: 1 << 20, MinSessionTimeout: time.Second, MaxSessionTimeout: sessionTimeout,
 		}
 		for _, option := range options {
@@ -51,6 +53,12 @@ func withServer(t *testing.T, test func(*testing.T, *fixture), options ...func(*
 		test(t, f)
 	})
 }
+
+func (*fixture) Followers() int                  { return 0 }
+func (*fixture) SASLPassword(string) string      { return "" }
+func (*fixture) Denied(string, error)            {}
+func (*fixture) Failed(string, error)            {}
+func (*fixture) Measure(string, time.Time, bool) {}
 
 type pipeListener chan net.Conn
 
