@@ -23,7 +23,7 @@ func generationAt(t *testing.T, a *agenttest.Agent) (g mvcc.Generation) {
 		q := &health.HeldQuery{Targets: []health.HeldTarget{{Node: a.Name, ID: "stopped"}}}
 		value, meta, err := a.Forward().Read(t.Context(), mvcc.ReadOptions{Token: integration.ManagementToken}, q)
 		g = meta.Generation
-		return integration.Check(err == nil && value.([]health.Verdict)[0] == health.ConfirmedDown, "got %v, %v", value, err)
+		return integration.Check(err == nil && value.([]health.Confirmation)[0] == health.ConfirmedDown, "got %v, %v", value, err)
 	})
 	for name, o := range map[string]mvcc.ReadOptions{"coalesced": {}, "single": {Index: 1}, "subscribed": {Index: 1, Mode: mvcc.Stale}} {
 		for token, denied := range map[string]bool{integration.ManagementToken: false, integration.UUID(9): true} {

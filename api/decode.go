@@ -114,7 +114,7 @@ func asUTF8(failed string, text []byte) ([]byte, error) {
 // hintTenancy rewrites the error for an unknown Namespace or Partition field to name the
 // unsupported feature.
 func hintTenancy(err error) error {
-	var r *refusal
+	var r *statusError
 	if !errors.As(err, &r) {
 		return err
 	}

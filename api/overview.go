@@ -38,7 +38,7 @@ type overviewResponse struct {
 	Removed             []overviewRemoval      `json:",omitempty"`
 	AbsentDrains        []overview.AbsentDrain `json:",omitempty"`
 	HistoryBegins       *time.Time
-	Verdict             *verdict.Verdict `json:",omitempty"`
+	Verdict             *verdict.Result `json:",omitempty"`
 }
 
 type overviewCause struct {

@@ -8,7 +8,7 @@ import (
 
 // judgeOverview returns the verdict on a datacenter's health. It combines the overview r with the
 // doctor's recent examination, which all callers share.
-func (c *call) judgeOverview(o mvcc.ReadOptions, r *overviewResponse) *verdict.Verdict {
+func (c *call) judgeOverview(o mvcc.ReadOptions, r *overviewResponse) *verdict.Result {
 	e := verdict.Evidence{KnownLeader: r.KnownLeader, LastContactSeconds: r.LastContactSeconds, Held: r.Held, Restricted: r.Restricted,
 		Servers: r.Servers, Clients: r.Clients, Totals: r.Totals, Services: r.Services, AbsentDrains: r.AbsentDrains}
 	for _, gone := range r.Removed {

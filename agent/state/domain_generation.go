@@ -33,7 +33,7 @@ var generationDomain = domain{
 		},
 	},
 	queries: []queryDecl{
-		query[health.HeldQuery, []health.Verdict]{
+		query[health.HeldQuery, []health.Confirmation]{
 			kind: 30, response: 30,
 			validate: validateHeld,
 			read:     (*View).readHeld,

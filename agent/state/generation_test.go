@@ -76,7 +76,7 @@ func TestVerdicts(t *testing.T) {
 	backup := begunCluster(t, 2).run(alive, critical).View()
 	for name, c := range map[string]struct {
 		commands       []any
-		instance, node health.Verdict
+		instance, node health.Confirmation
 	}{
 		"nothing":                   {nil, unknown, unknown},
 		"only gossip":               {[]any{alive}, unknown, unknown},
@@ -106,7 +106,7 @@ func TestVerdicts(t *testing.T) {
 					t.Errorf("%T does not wake a blocking query", cmd)
 				}
 			}
-			if got, _ := l.View().Query(q, nil); fmt.Sprint(got.Value) != fmt.Sprint([]health.Verdict{c.instance, c.instance, c.node}) {
+			if got, _ := l.View().Query(q, nil); fmt.Sprint(got.Value) != fmt.Sprint([]health.Confirmation{c.instance, c.instance, c.node}) {
 				t.Errorf("got %v, want %v for the instance and %v for the node", got.Value, c.instance, c.node)
 			}
 			l.checkRestarts()

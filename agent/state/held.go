@@ -18,10 +18,10 @@ func validateHeld(q *health.HeldQuery) error {
 // readHeld executes a [health.HeldQuery], with which a client agent asks whether the instances that
 // it still serves after a loss of data are up or down. It watches whole tables, so that a blocking
 // query costs the same for any number of targets.
-func (v *View) readHeld(q *health.HeldQuery, w *mvcc.Watch) reply[[]health.Verdict] {
+func (v *View) readHeld(q *health.HeldQuery, w *mvcc.Watch) reply[[]health.Confirmation] {
 	v.syncs.WatchPrefix("", w)
 	index := max(v.Catalog.NodesIndex(w), v.Health.Index(w), v.Health.TrafficIndex(w))
-	verdicts := make([]health.Verdict, len(q.Targets))
+	verdicts := make([]health.Confirmation, len(q.Targets))
 	for i, t := range q.Targets {
 		verdicts[i], index = v.verdict(t), max(index, v.syncedAt(t.Node))
 	}
@@ -37,7 +37,7 @@ func (v *View) readHeld(q *health.HeldQuery, w *mvcc.Watch) reply[[]health.Verdi
 //     restore or recovery. Older rows do not count, because their indexes can come from another
 //     cluster.
 //   - The target is a node that exists and has no agent, so that no sync will ever come for it.
-func (v *View) verdict(t health.HeldTarget) health.Verdict {
+func (v *View) verdict(t health.HeldTarget) health.Confirmation {
 	if v.drainedSinceRestore(t) {
 		return health.ConfirmedDown
 	}

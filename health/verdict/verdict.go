@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/health/overview"
 )
 
-// Level is the severity of a [Verdict] or of one of its entries.
+// Level is the severity of a [Result] or of one of its entries.
 type Level string
 
 // The levels, worst first.
@@ -45,8 +45,8 @@ const noLeader = "no-leader"
 // catalog is too old to show that the datacenter is healthy.
 const maxLagSeconds = 2
 
-// Verdict is the result of [Judge].
-type Verdict struct {
+// Result is the result of [Judge].
+type Result struct {
 	// Level is the worst level of the entries. If something was not examined, it is [Incomplete] or
 	// worse.
 	Level    Level
@@ -75,10 +75,10 @@ type Entry struct {
 }
 
 // Judge returns the verdict. Its level is [OK] only if current and complete evidence shows no error and no warning.
-func Judge(e *Evidence) *Verdict {
+func Judge(e *Evidence) *Result {
 	faults, accepted := e.faults()
 	entries := e.catalogEntries(faults)
-	v := &Verdict{Level: OK, Entries: append(entries, faults...), NotExamined: e.gaps(entries), Accepted: accepted}
+	v := &Result{Level: OK, Entries: append(entries, faults...), NotExamined: e.gaps(entries), Accepted: accepted}
 	if len(v.NotExamined) > 0 {
 		v.Level = Incomplete
 	}
@@ -110,7 +110,7 @@ func Judge(e *Evidence) *Verdict {
 }
 
 // Names reports whether a fault that the examination has found affects the given service.
-func (v *Verdict) Names(service string) bool { return names(v.Entries, service) }
+func (v *Result) Names(service string) bool { return names(v.Entries, service) }
 
 func names(entries []Entry, service string) bool {
 	return slices.ContainsFunc(entries, func(entry Entry) bool { return slices.Contains(entry.Services, service) })

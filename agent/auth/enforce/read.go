@@ -222,7 +222,7 @@ func (a *caller) reasons(value any) (any, bool) {
 func (a *caller) verdicts(v *state.View, q *health.HeldQuery) filter {
 	return func(value any) (any, bool) {
 		isAgent := a.AllowsAnyBelow(acl.Node, "", acl.Write)
-		shown, removed := slices.Clone(value.([]health.Verdict)), false
+		shown, removed := slices.Clone(value.([]health.Confirmation)), false
 		for i, t := range q.Targets {
 			if s := v.Catalog.Instance(t.Node, t.ID); s != nil && t.Service == "" {
 				t.Service = s.Name

@@ -12,7 +12,7 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 	out := &consumer.Result{
 		Service: s.request.Service, Index: s.evidence.target.Index, Confirmed: confirmed,
 		Selected: s.service.selected, Available: s.service.available,
-		Consumers: []consumer.Consumer{}, Unknown: append([]consumer.Unknown{}, s.verdict.unknown...), Absent: s.verdict.absent,
+		Consumers: []consumer.Consumer{}, Unknown: append([]consumer.Unknown{}, s.conclusion.unknown...), Absent: s.conclusion.absent,
 	}
 	if s.readErr != nil {
 		out.Unknown = append(out.Unknown, consumer.Unknown{Reason: "the current instances cannot be read: " + s.readErr.Error()})

@@ -29,8 +29,8 @@ type survey struct {
 	service service
 	readErr error
 
-	evidence evidence
-	verdict  verdict
+	evidence   evidence
+	conclusion conclusion
 	// notesAt is when this request last asked the servers which agents read the service.
 	notesAt time.Time
 	// existed is set once an instance that the request selects is known to exist or to have
@@ -101,7 +101,7 @@ func (s *survey) run(ctx context.Context) (*consumer.Result, error) {
 	}
 	if s.request.Wait == 0 {
 		for range listRounds {
-			if s.pass(ctx); !s.verdict.silent {
+			if s.pass(ctx); !s.conclusion.silent {
 				break
 			}
 		}
@@ -128,7 +128,7 @@ func (s *survey) run(ctx context.Context) (*consumer.Result, error) {
 }
 
 func (s *survey) confirms() bool {
-	return s.readErr == nil && s.existed && len(s.service.available) == 0 && len(s.evidence.agents) > 0 && s.verdict.confirms()
+	return s.readErr == nil && s.existed && len(s.service.available) == 0 && len(s.evidence.agents) > 0 && s.conclusion.confirms()
 }
 
 // refresh reads the current instances of the service, which requires a leader, and stores any error
@@ -202,8 +202,8 @@ func (s *survey) pass(ctx context.Context) {
 	ctx, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
 	s.judge()
-	members := s.verdict.ask
-	if s.verdict.needsNotes && s.evidence.waits && time.Since(s.notesAt) >= notesInterval {
+	members := s.conclusion.ask
+	if s.conclusion.needsNotes && s.evidence.waits && time.Since(s.notesAt) >= notesInterval {
 		members = s.withServers(members)
 	}
 	for len(members) > 0 && ctx.Err() == nil {
@@ -211,13 +211,13 @@ func (s *survey) pass(ctx context.Context) {
 		if s.judge(); asked < len(members) {
 			return
 		}
-		members = slices.DeleteFunc(slices.Clone(s.verdict.ask), func(m gossip.Member) bool { return s.evidence.agents[m.ID] != nil })
+		members = slices.DeleteFunc(slices.Clone(s.conclusion.ask), func(m gossip.Member) bool { return s.evidence.agents[m.ID] != nil })
 	}
 }
 
 func (s *survey) judge() {
 	s.evidence.now, s.evidence.members = time.Now(), s.Members.Members()
-	s.verdict = s.evidence.judge()
+	s.conclusion = s.evidence.judge()
 }
 
 // withServers returns the client agents in the given list, plus all servers that are alive.

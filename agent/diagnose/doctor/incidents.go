@@ -179,7 +179,7 @@ func (in *Incidents) refuse(address string, i occurrence) {
 // recent returns the incidents and the rejected join attempts that occurred within incidentWindow.
 // It also returns the lasting faults that have not ended, and this agent's own latest failure to
 // join, however old they are.
-func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join occurrence) {
+func (in *Incidents) recent() (faults []Fault, refusals []RejectedJoin, join occurrence) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, kind := range slices.Sorted(maps.Keys(in.latest)) {
@@ -202,7 +202,7 @@ func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join occurren
 	}
 	for address, i := range in.refusals {
 		if i.isRecent() {
-			refusals = append(refusals, Refusal{Address: address, Member: i.subject, Reason: i.text, Kind: i.cause, Age: time.Since(i.at)})
+			refusals = append(refusals, RejectedJoin{Address: address, Member: i.subject, Reason: i.text, Kind: i.cause, Age: time.Since(i.at)})
 		}
 	}
 	return faults, refusals, join

@@ -12,9 +12,9 @@ import (
 	"github.com/muster-sd/muster/internal/incident"
 )
 
-// Refusal describes another agent's recent attempt to join the gossip pool, which the reporting
-// agent rejected.
-type Refusal struct {
+// RejectedJoin describes another agent's recent attempt to join the gossip pool, which the
+// reporting agent rejected.
+type RejectedJoin struct {
 	// Address and Member identify the rejected agent, and Reason says why it was rejected. If the
 	// join message could not be decoded, Address has no port and Member is empty.
 	Address, Member, Reason string
@@ -23,27 +23,27 @@ type Refusal struct {
 	Kind incident.Kind `json:",omitempty"`
 }
 
-// refusalsOf returns a Refusal for each server whose cluster was separated from this cluster by a
-// disaster recovery.
-func refusalsOf(relatives []gossip.ForeignServer) (out []Refusal) {
+// refusalsOf returns a RejectedJoin for each server whose cluster was separated from this cluster
+// by a disaster recovery.
+func refusalsOf(relatives []gossip.ForeignServer) (out []RejectedJoin) {
 	for _, r := range relatives {
-		out = append(out, Refusal{Address: r.Address.String(), Member: r.Name, Reason: shorten(r.Comparison), Age: time.Since(r.Seen), Kind: incident.OtherHistory})
+		out = append(out, RejectedJoin{Address: r.Address.String(), Member: r.Name, Reason: shorten(r.Comparison), Age: time.Since(r.Seen), Kind: incident.OtherHistory})
 	}
 	return out
 }
 
 // checkRefusals reports the agents whose attempts to join were rejected, once for each address. It
 // omits agents that have joined since.
-func (f *findings) checkRefusals(members []gossip.Member, refusals []Refusal) {
+func (f *findings) checkRefusals(members []gossip.Member, refusals []RejectedJoin) {
 	// A recovery has split the cluster. That also explains the rejections for belonging to another
 	// cluster, so drop them.
-	if slices.ContainsFunc(refusals, func(r Refusal) bool { return r.Kind == incident.OtherHistory }) {
-		refusals = slices.DeleteFunc(refusals, func(r Refusal) bool { return r.Kind == incident.OtherCluster })
+	if slices.ContainsFunc(refusals, func(r RejectedJoin) bool { return r.Kind == incident.OtherHistory }) {
+		refusals = slices.DeleteFunc(refusals, func(r RejectedJoin) bool { return r.Kind == incident.OtherCluster })
 	}
-	slices.SortFunc(refusals, func(a, b Refusal) int {
+	slices.SortFunc(refusals, func(a, b RejectedJoin) int {
 		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Age, b.Age))
 	})
-	for _, r := range slices.CompactFunc(refusals, func(a, b Refusal) bool { return a.Address == b.Address }) {
+	for _, r := range slices.CompactFunc(refusals, func(a, b RejectedJoin) bool { return a.Address == b.Address }) {
 		joined := false
 		for _, m := range members {
 			// Find the rejected agent among the members, by address and port, or by IP address

@@ -56,9 +56,9 @@ type Report struct {
 	AuditFault string `json:",omitempty"`
 
 	// Links lists the broken links from this agent to other members.
-	Links    []Link    `json:",omitempty"`
-	Faults   []Fault   `json:",omitempty"`
-	Refusals []Refusal `json:",omitempty"`
+	Links    []Link         `json:",omitempty"`
+	Faults   []Fault        `json:",omitempty"`
+	Refusals []RejectedJoin `json:",omitempty"`
 	// RefusedBy describes the client agents that have told a server that they refuse it.
 	RefusedBy RefusedBy `json:",omitzero"`
 	// OtherClusters lists one server of each other cluster that the agent has recently been in
@@ -171,7 +171,7 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 	var (
 		silent        []string
 		visible       []Report
-		refusals      []Refusal
+		refusals      []RejectedJoin
 		serverOffsets []time.Duration
 	)
 	for _, m := range members {

@@ -76,15 +76,15 @@ func (m *Member) askRunners(ctx context.Context, v *state.View, instances []*cat
 	lost := map[string]bool{}
 	for to, probes := range byMember {
 		for batch := range slices.Chunk(probes, coalesce.BatchCount) {
-			var verdicts []verdict
+			var results []probeResult
 			if to == m.cfg.Self.ID {
 				for _, p := range batch {
-					verdicts = append(verdicts, m.answerLostPort(p))
+					results = append(results, m.answerLostPort(p))
 				}
 			} else {
-				verdicts, _ = m.sendProbes(ctx, batch) // an error leaves no verdicts
+				results, _ = m.sendProbes(ctx, batch) // an error leaves no results
 			}
-			for i, found := range verdicts {
+			for i, found := range results {
 				if found == portLost {
 					lost[v.Health.Check(batch[i].Node, string(batch[i].CheckID)).ServiceID] = true
 				}
@@ -95,7 +95,7 @@ func (m *Member) askRunners(ctx context.Context, v *state.View, instances []*cat
 }
 
 // answerLostPort answers a probe whose LostPort is set.
-func (m *Member) answerLostPort(p probe) verdict {
+func (m *Member) answerLostPort(p probe) probeResult {
 	stored, _ := m.runners.Load(runnerKey{p.Node, string(p.CheckID), p.Defined})
 	runner, _ := stored.(*check.Runner)
 	if p.Forget {

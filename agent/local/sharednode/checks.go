@@ -24,7 +24,7 @@ type checks struct {
 	// jobs is keyed by check ID. Only the goroutine that runs [checks.follow] uses it.
 	jobs    map[string]*job
 	outputs outputs
-	probes  coalesce.Batcher[probe, verdict]
+	probes  coalesce.Batcher[probe, probeResult]
 	tasks   sync.WaitGroup
 
 	resultsMu sync.Mutex
@@ -59,7 +59,7 @@ func (j *job) assigned(v *state.View) *shared.Check {
 // runChecks runs the checks that are assigned to this server, until ctx is done.
 func (m *Member) runChecks(ctx context.Context, name string) {
 	c := &checks{Member: m, name: name, jobs: map[string]*job{}, dirty: map[*job]bool{}, due: make(chan struct{}, 1)}
-	c.probes.Send = func(_ string, batch []probe) ([]verdict, error) { return c.sendProbes(ctx, batch) }
+	c.probes.Send = func(_ string, batch []probe) ([]probeResult, error) { return c.sendProbes(ctx, batch) }
 	write := func(results *shared.Results) error { return m.write(ctx, "", results) }
 	c.tasks.Go(func() { c.storeResults(ctx, write) })
 	c.tasks.Go(func() { c.outputs.run(ctx, name, m.cfg.OutputInterval, m.view, write) })

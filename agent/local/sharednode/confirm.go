@@ -35,11 +35,11 @@ type probe struct {
 	limit time.Duration
 }
 
-// verdict is the outcome of a check that another member has run once on request; see [probe].
-type verdict byte
+// probeResult is the outcome of a check that another member has run once on request; see [probe].
+type probeResult byte
 
 const (
-	undecided verdict = iota // the member did not respond or could not run the check
+	undecided probeResult = iota // the member did not respond or could not run the check
 	failed
 	succeeded
 	portLost
@@ -88,7 +88,7 @@ func (c *checks) hasQuorum(ctx context.Context) bool {
 func (c *checks) askOthers(ctx context.Context, row *shared.Check, others []shared.Member, slow bool) (taker string, failures int) {
 	type response struct {
 		from string
-		verdict
+		probeResult
 	}
 	responses := make(chan response, len(others))
 	for _, other := range others {
@@ -106,9 +106,9 @@ func (c *checks) askOthers(ctx context.Context, row *shared.Check, others []shar
 		case <-ctx.Done():
 			return "", 0
 		case r := <-responses:
-			if r.verdict == succeeded {
+			if r.probeResult == succeeded {
 				return r.from, 0
-			} else if r.verdict == failed {
+			} else if r.probeResult == failed {
 				failures++
 			}
 		}
@@ -129,7 +129,7 @@ func probeLimit(c *shared.Check) time.Duration {
 	return check.DefaultTimeout
 }
 
-func (m *Member) sendProbes(ctx context.Context, batch []probe) (verdicts []verdict, err error) {
+func (m *Member) sendProbes(ctx context.Context, batch []probe) (results []probeResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, batch[0].limit+probeMargin)
 	defer cancel()
 	body, _ := json.Marshal(batch) // strings and numbers always encode
@@ -140,9 +140,9 @@ func (m *Member) sendProbes(ctx context.Context, batch []probe) (verdicts []verd
 		return nil, fmt.Errorf("got %d results for %d checks", len(body), len(batch))
 	}
 	for _, b := range body {
-		verdicts = append(verdicts, verdict(b))
+		results = append(results, probeResult(b))
 	}
-	return verdicts, nil
+	return results, nil
 }
 
 // ServeProbes handles the RPC [method.RunChecks]. It runs each check in the request once on behalf
@@ -152,7 +152,7 @@ func (m *Member) ServeProbes(ctx context.Context, _ *rpc.QueryRequest, body []by
 	if err := json.Unmarshal(body, &batch); err != nil || len(batch) > coalesce.BatchCount {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the request must be a JSON list of at most %d checks", coalesce.BatchCount)}
 	}
-	verdicts, v := make([]byte, len(batch)), m.view()
+	results, v := make([]byte, len(batch)), m.view()
 	var runs sync.WaitGroup
 	for i, p := range batch {
 		c := v.Shared.Check(p.Node, string(p.CheckID))
@@ -160,18 +160,18 @@ func (m *Member) ServeProbes(ctx context.Context, _ *rpc.QueryRequest, body []by
 			continue
 		}
 		if p.LostPort.IsValid() {
-			verdicts[i] = byte(m.answerLostPort(p))
+			results[i] = byte(m.answerLostPort(p))
 			continue
 		}
-		runs.Go(func() { verdicts[i] = byte(runProbe(ctx, c, m.options(c, m.probeSlots))) })
+		runs.Go(func() { results[i] = byte(runProbe(ctx, c, m.options(c, m.probeSlots))) })
 	}
 	runs.Wait()
-	return send(rpc.Reply{Body: verdicts})
+	return send(rpc.Reply{Body: results})
 }
 
 // runProbe runs a check once on behalf of another member. It returns before that member's RPC times
 // out. If the concurrency limit has kept the check from finishing by then, the result is undecided.
-func runProbe(ctx context.Context, c *shared.Check, o check.Options) verdict {
+func runProbe(ctx context.Context, c *shared.Check, o check.Options) probeResult {
 	ctx, cancel := context.WithTimeout(ctx, probeLimit(c)+probeMargin/2)
 	defer cancel()
 	d := registration.Runnable(c)

@@ -52,7 +52,7 @@ type cacheFixture struct {
 	// instances lists the nodes that run each service whose name starts with "web". A trailing "!" means critical,
 	// and ":old" another port.
 	instances string
-	verdicts  map[string]health.Verdict // by node
+	verdicts  map[string]health.Confirmation // by node
 	gone      []string
 	granted   acl.Granted
 	err       error
@@ -73,7 +73,7 @@ func withCache(t *testing.T, test func(*cacheFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		f := &cacheFixture{
-			t: t, changed: make(chan struct{}), instances: "a b", granted: acl.Granted{Accessor: "x", Open: true}, verdicts: map[string]health.Verdict{},
+			t: t, changed: make(chan struct{}), instances: "a b", granted: acl.Granted{Accessor: "x", Open: true}, verdicts: map[string]health.Confirmation{},
 			meta: mvcc.Meta{Index: 100, KnownLeader: true, Generation: mvcc.Generation{Known: true, Cluster: 1}},
 		}
 		f.config = Config{
@@ -179,7 +179,7 @@ func (f *cacheFixture) evaluate(ctx context.Context, o mvcc.ReadOptions, q any) 
 	case *acl.GrantsQuery:
 		return new(f.granted), meta, nil
 	case *health.HeldQuery:
-		var list []health.Verdict
+		var list []health.Confirmation
 		for _, target := range q.Targets {
 			list = append(list, f.verdicts[target.Node])
 		}

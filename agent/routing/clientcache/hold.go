@@ -57,7 +57,7 @@ func (i heldItem) isOver() bool { return time.Until(i.ends) <= 0 }
 
 // verdicts says, for instances and nodes that the servers may have lost, whether each is really up
 // or down. It has only those whose state the servers know.
-type verdicts map[health.HeldTarget]health.Verdict
+type verdicts map[health.HeldTarget]health.Confirmation
 
 // lostSince reports whether the servers may have lost data since they returned the result that e
 // has cached, and did so within the last holdLimit. meta is the metadata of their latest response.
@@ -180,7 +180,7 @@ func (t *table) reviseHold(e *entry, known verdicts) {
 // adding the instance to a result. lostQuery is set if the servers have lost the prepared query
 // itself. The cache must then keep adding a healthy instance, because no result from the servers
 // would contain it.
-func releases(v health.Verdict, lostQuery bool) bool {
+func releases(v health.Confirmation, lostQuery bool) bool {
 	return v == health.ConfirmedDown || (v == health.ConfirmedUp && !lostQuery)
 }
 

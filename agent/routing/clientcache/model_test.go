@@ -70,10 +70,10 @@ func (s serverState) evaluate(token string, q any) (value any, meta mvcc.Meta, e
 		meta.Index = max(s.aclIndex, s.began, 1)
 		return &acl.Granted{Accessor: "x", Open: allowed == readsAll}, meta, nil
 	case *health.HeldQuery:
-		verdicts := make([]health.Verdict, len(q.Targets))
+		verdicts := make([]health.Confirmation, len(q.Targets))
 		for i, t := range q.Targets {
 			if s.confirmed[t.Node] && allowed == readsAll {
-				verdicts[i] = map[bool]health.Verdict{true: health.ConfirmedUp, false: health.ConfirmedDown}[s.web[t.Node]]
+				verdicts[i] = map[bool]health.Confirmation{true: health.ConfirmedUp, false: health.ConfirmedDown}[s.web[t.Node]]
 			}
 		}
 		meta.Index = max(s.index, 1)

@@ -36,7 +36,7 @@ func (c *Cache) verdictsOn(ctx context.Context, o mvcc.ReadOptions, items []held
 	ctx, cancel := context.WithTimeout(ctx, o.Wait+c.scaled(fallbackDelay))
 	defer cancel()
 	r := c.ask(ctx, c.from, o, q)
-	list, _ := r.value.([]health.Verdict)
+	list, _ := r.value.([]health.Confirmation)
 	if len(list) != len(q.Targets) || r.meta.Generation != c.state.generation {
 		return reply
 	}

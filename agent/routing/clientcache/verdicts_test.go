@@ -33,7 +33,7 @@ func TestVerdicts(t *testing.T) {
 		}
 	}
 	scenarios(t, map[string]func(*cacheFixture){
-		"of the wrong number":   unusable(func(r *outcome) { r.value = []health.Verdict{health.ConfirmedDown} }),
+		"of the wrong number":   unusable(func(r *outcome) { r.value = []health.Confirmation{health.ConfirmedDown} }),
 		"of another generation": unusable(func(r *outcome) { r.meta.Generation.Cluster, r.meta.KnownLeader = 9, false }),
 		"are not asked about the names of services": func(f *cacheFixture) {
 			f.respond = func(_ mvcc.ReadOptions, q any, r *outcome) {

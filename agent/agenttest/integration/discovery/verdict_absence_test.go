@@ -76,7 +76,7 @@ func TestTagWhoseInstancesAllFailIsNamed(t *testing.T) {
 			a.Put(t, integration.RegisterPath, fmt.Sprintf(`{"Name": "db", "ID": %q, "Tags": [%[1]q], "Check": {"TTL": "1h", "Status": "passing"}}`, tag))
 		}
 		a.Put(t, "/v1/agent/check/fail/service:primary?note=crashed", "")
-		awaitVerdict(t, a, time.Minute, verdict.Error, `The tag "primary" of service db has no available instance`, func(verdict.Verdict) {
+		awaitVerdict(t, a, time.Minute, verdict.Error, `The tag "primary" of service db has no available instance`, func(verdict.Result) {
 			integration.Lookup(t, a, "primary.db.service.consul.")
 		})
 	})

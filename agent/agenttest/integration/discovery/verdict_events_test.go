@@ -16,9 +16,9 @@ import (
 	"github.com/muster-sd/muster/health/verdict"
 )
 
-func verdictAt(t *testing.T, a *agenttest.Agent) verdict.Verdict {
+func verdictAt(t *testing.T, a *agenttest.Agent) verdict.Result {
 	t.Helper()
-	var overview struct{ Verdict verdict.Verdict }
+	var overview struct{ Verdict verdict.Result }
 	if err := a.GetJSON(t.Context(), "/v1/health/overview?verdict", &overview); err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func verdictAt(t *testing.T, a *agenttest.Agent) verdict.Verdict {
 
 // awaitVerdict polls the verdict, the agent's summary of the cluster's health, once a second until
 // it has the given level and contains text. If each is not nil, it is called with every verdict.
-func awaitVerdict(t *testing.T, a *agenttest.Agent, within time.Duration, level verdict.Level, text string, each func(verdict.Verdict)) {
+func awaitVerdict(t *testing.T, a *agenttest.Agent, within time.Duration, level verdict.Level, text string, each func(verdict.Result)) {
 	t.Helper()
 	for end := time.Now().Add(within); ; time.Sleep(time.Second) {
 		v := verdictAt(t, a)
@@ -73,7 +73,7 @@ func TestLookupsOfRemovedNamesAreAWarning(t *testing.T) {
 				}
 				awaitVerdict(t, client, time.Minute, verdict.OK, "", nil)
 				time.Sleep(10 * time.Millisecond) // removals are dated in milliseconds
-				keepLookingUp := func(v verdict.Verdict) {
+				keepLookingUp := func(v verdict.Result) {
 					lookUp(t, client)
 					if v.Level == verdict.Error {
 						t.Fatalf("got %+v", v)
@@ -128,7 +128,7 @@ func TestRestartedServerRemembersRemovals(t *testing.T) {
 		client.Put(t, "/v1/agent/service/deregister/billing", "")
 		time.Sleep(20 * time.Second) // a snapshot covers the removal
 		server.Restart()
-		awaitVerdict(t, server, time.Minute, verdict.Warning, "Service billing has lost its last instance", func(verdict.Verdict) {
+		awaitVerdict(t, server, time.Minute, verdict.Warning, "Service billing has lost its last instance", func(verdict.Result) {
 			client.Exchange("udp", new(dns.Msg).SetQuestion("billing.service.consul.", dns.TypeA))
 		})
 	})

@@ -37,7 +37,7 @@ type week struct {
 
 // pass lets the duration d pass, and returns the last verdict. It reads the gauges only once. That
 // suffices because d never exceeds the two minutes after which the alert MusterServiceDown fires.
-func (w *week) pass(d time.Duration) (v verdict.Verdict) {
+func (w *week) pass(d time.Duration) (v verdict.Result) {
 	w.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(weekStep)

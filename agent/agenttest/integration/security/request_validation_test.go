@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// refusal is an invalid request, with the error response that the agent must return.
-type refusal struct {
+// invalidRequest is a test case: a request, and the error response that the agent must return.
+type invalidRequest struct {
 	request string // "METHOD target"
 	send    string
 	status  int
@@ -74,7 +74,7 @@ func TestAgentRefuses(t *testing.T) {
 		noService  = `". Ensure that the service ID is passed, not the service name.`
 		noCheck    = `". Ensure that the check ID is passed, not the check name.`
 	)
-	refusals := []refusal{
+	refusals := []invalidRequest{
 		// Unknown paths and methods.
 		{"GET /v1/nothing", "", 404, "Invalid URL path: not a recognized HTTP API endpoint\n"},
 		{"GET /nothing", "", 404, "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n"},

@@ -19,9 +19,9 @@ import (
 	"github.com/muster-sd/muster/internal/testenv"
 )
 
-// refusal is a test case in which an agent must refuse to start. prepare changes a valid server's
-// configuration or data so that the start fails.
-type refusal struct {
+// failedStart is a test case in which an agent must refuse to start. prepare changes a valid
+// server's configuration or data so that the start fails.
+type failedStart struct {
 	name    string
 	prepare func(t *testing.T, s *proctest.Config) (flags []string)
 	want    []string // all contained in standard error
@@ -31,7 +31,7 @@ type refusal struct {
 // run starts the agent, and checks that it prints the expected error, exits with code 1, leaves no
 // pid file, and changes no existing file except raft.db. If r.noData is set, the agent must not
 // create its data directory either.
-func (r refusal) run(t *testing.T, s *proctest.Config) {
+func (r failedStart) run(t *testing.T, s *proctest.Config) {
 	t.Helper()
 	flags := r.prepare(t, s)
 	pidFile := filepath.Join(t.TempDir(), "pid")
@@ -119,7 +119,7 @@ func TestRefuseConfiguration(t *testing.T) {
 			return []string{"-config-file=" + path}
 		}
 	}
-	for _, r := range []refusal{
+	for _, r := range []failedStart{
 		{name: "HCL that is cut off", prepare: file("more.hcl", "datacenter = \"dc1\"\nservice {\n  name = \"web\"\n"), want: []string{"more.hcl:"}},
 		{name: "HCL with a stray sign", prepare: file("more.hcl", "datacenter = \"dc1\"\nlog_level = = \"info\"\n"), want: []string{"more.hcl:2"}},
 		{name: "JSON that is cut off", prepare: file("more.json", "{\n\"log_level\": \"info\","), want: []string{"more.json:2"}},
@@ -165,7 +165,7 @@ func TestRefusePortInUse(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			refusal{
+			failedStart{
 				prepare: func(*testing.T, *proctest.Config) []string { return nil },
 				want:    []string{test.setting, address, "in use"},
 			}.run(t, s)
@@ -190,7 +190,7 @@ func put(t *testing.T, s *proctest.Config, name, text string) {
 	}
 }
 
-// puts returns a [refusal] prepare function that writes files in the data directory. files
+// puts returns a [failedStart] prepare function that writes files in the data directory. files
 // alternates names and contents.
 func puts(files ...string) func(*testing.T, *proctest.Config) []string {
 	return func(t *testing.T, s *proctest.Config) []string {
@@ -206,7 +206,7 @@ func puts(files ...string) func(*testing.T, *proctest.Config) []string {
 func TestRefuseForeignData(t *testing.T) {
 	t.Parallel()
 	const id = "11111111-2222-3333-4444-555555555555"
-	for _, r := range []refusal{
+	for _, r := range []failedStart{
 		{name: "a server of Consul's", prepare: puts("checkpoint-signature", "x", "node-id", id, "raft/raft.db", "x", "raft/peers.info", "x",
 			"serf/local.snapshot", "x", "serf/remote.snapshot", "x"), want: []string{"belongs to Consul", "has not modified"}},
 		{name: "a client of Consul's", prepare: puts("checkpoint-signature", "x", "node-id", id, "serf/local.snapshot", "x", "services/0a", "{}"),
@@ -231,7 +231,7 @@ func TestRefuseForeignData(t *testing.T) {
 // If the data directory is not writable, the agent refuses to start with an error that names it.
 func TestRefuseUnwritableData(t *testing.T) {
 	t.Parallel()
-	for _, r := range []refusal{
+	for _, r := range []failedStart{
 		{name: "a file in its place", prepare: func(t *testing.T, s *proctest.Config) []string {
 			put(t, s, "../data", "not a folder")
 			return nil
@@ -284,7 +284,7 @@ func TestRefuseDataInUse(t *testing.T) {
 	if _, err := other.Client.KV().Put(&api.KVPair{Key: "a", Value: []byte("b")}, nil); err != nil {
 		t.Fatal(err)
 	}
-	refusal{
+	failedStart{
 		prepare: func(*testing.T, *proctest.Config) []string { return []string{"-data-dir=" + folder} },
 		want:    []string{folder, "in use by another agent"}, noData: true,
 	}.run(t, proctest.NewConfig(t, ""))
@@ -315,7 +315,7 @@ func TestRefuseDamagedData(t *testing.T) {
 		t.Fatal(err)
 	}
 	const otherID = "11111111-2222-3333-4444-555555555555"
-	for _, r := range []refusal{
+	for _, r := range []failedStart{
 		{name: "log that is cut off", prepare: edits("raft/raft.db", func(b []byte) []byte { return b[:len(b)/2] }), want: []string{"raft.db"}},
 		{name: "log without a head", prepare: edits("raft/raft.db", func(b []byte) []byte { clear(b[:8192]); return b }), want: []string{"raft.db"}},
 		{name: "log without a body", prepare: edits("raft/raft.db", func(b []byte) []byte { clear(b[8192:]); return b }), want: []string{"raft.db"}},
@@ -377,8 +377,8 @@ func repair(t *testing.T, folder, whole string, damaged map[string]string) {
 	}
 }
 
-// edits returns a [refusal] prepare function that applies change to the files in the data directory
-// that match pattern.
+// edits returns a [failedStart] prepare function that applies change to the files in the data
+// directory that match pattern.
 func edits(pattern string, change func([]byte) []byte) func(*testing.T, *proctest.Config) []string {
 	return func(t *testing.T, s *proctest.Config) []string {
 		for _, path := range matching(t, s, pattern) {
@@ -394,8 +394,8 @@ func edits(pattern string, change func([]byte) []byte) func(*testing.T, *proctes
 	}
 }
 
-// removes returns a [refusal] prepare function that deletes the files and directories in the data
-// directory that match pattern.
+// removes returns a [failedStart] prepare function that deletes the files and directories in the
+// data directory that match pattern.
 func removes(pattern string) func(*testing.T, *proctest.Config) []string {
 	return func(t *testing.T, s *proctest.Config) []string {
 		for _, path := range matching(t, s, pattern) {

@@ -99,7 +99,7 @@ func (e examination) evidence() *verdict.Evidence {
 
 // judge combines the examination with the catalog overview o into a verdict, which is the overall
 // assessment of the datacenter that "muster status" prints.
-func (e examination) judge(o *client.Overview) *verdict.Verdict {
+func (e examination) judge(o *client.Overview) *verdict.Result {
 	all := e.evidence()
 	all.KnownLeader = o.KnownLeader
 	all.LastContactSeconds = o.LastContactSeconds

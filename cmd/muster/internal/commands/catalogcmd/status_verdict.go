@@ -36,7 +36,7 @@ func (r statusReport) list(title string, names []string) {
 
 // printVerdict prints the faults that the examination has found, what it did not examine, and the
 // verdict's one-line summary.
-func (r statusReport) printVerdict(v *verdict.Verdict, e examination) {
+func (r statusReport) printVerdict(v *verdict.Result, e examination) {
 	faults := slices.DeleteFunc(slices.Clone(v.Entries), func(entry verdict.Entry) bool { return !entry.Examined })
 	r.line("")
 	r.faults(faults)
@@ -91,7 +91,7 @@ func (r statusReport) faults(faults []verdict.Entry) {
 
 // removed lists the services whose last instance was deregistered. It omits a service that one of
 // the faults in v already names.
-func (r statusReport) removed(v *verdict.Verdict) {
+func (r statusReport) removed(v *verdict.Result) {
 	var lost, finished []string
 	for _, s := range r.Removed {
 		switch name := excerpt(s.Service, statusNameWidth); {

@@ -187,7 +187,7 @@ func (p *pass) writeToConsul(ctx context.Context) error {
 		failed = append(failed, line{conflict, kindNode, change.name, err.Error()})
 		return nil
 	})
-	if err == nil && len(failed) > 0 { // a plain error, not a refusal, so that -follow retries
+	if err == nil && len(failed) > 0 { // a plain error, not a permanentError, so that -follow retries
 		err = errors.New("the copy to Muster is complete, but Consul rejected these nodes:" + formatSubjects(failed))
 	}
 	return err

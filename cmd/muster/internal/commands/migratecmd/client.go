@@ -37,12 +37,12 @@ func (c *client) String() string {
 	return "Muster"
 }
 
-// refusal is an error that retrying will not resolve, so the operator has to act.
-type refusal string
+// permanentError is an error that retrying will not resolve, so the operator has to act.
+type permanentError string
 
-func (r refusal) Error() string { return string(r) }
+func (r permanentError) Error() string { return string(r) }
 
-func refuse(format string, args ...any) error { return refusal(fmt.Sprintf(format, args...)) }
+func refuse(format string, args ...any) error { return permanentError(fmt.Sprintf(format, args...)) }
 
 func (c *client) permissionError(evidence string) error {
 	flag := "-token-file"

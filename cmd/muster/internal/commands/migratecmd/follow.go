@@ -34,7 +34,7 @@ type follower struct {
 }
 
 // runFollow copies changes until the migration is finished or ctx is canceled. It retries failed
-// passes. The exception is a [refusal] before the first successful pass, which it returns.
+// passes. The exception is a [permanentError] before the first successful pass, which it returns.
 func (m *migrator) runFollow(ctx context.Context, interval time.Duration) error {
 	var watches sync.WaitGroup
 	defer watches.Wait()
@@ -48,7 +48,7 @@ func (m *migrator) runFollow(ctx context.Context, interval time.Duration) error 
 		began := time.Now()
 		p := m.newPass(parts(f.dirty.Swap(0)))
 		err := p.run(ctx, p.identify, p.readSource, p.compare, p.apply)
-		_, refused := errors.AsType[refusal](err)
+		_, refused := errors.AsType[permanentError](err)
 		switch {
 		case ctx.Err() != nil:
 			return nil

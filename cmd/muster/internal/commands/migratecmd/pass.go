@@ -41,7 +41,7 @@ const (
 	allParts = partKeys | partObjects | partCatalog | partSkipped
 )
 
-const errFinished refusal = "the migration is finished: Muster owns all data, and muster migrate can no longer change it"
+const errFinished permanentError = "the migration is finished: Muster owns all data, and muster migrate can no longer change it"
 
 // migrator holds what the passes of one run share.
 type migrator struct {

@@ -59,13 +59,13 @@ func printLines(w io.Writer, lines []line) {
 	_ = out.Flush() // the CLI reports failed writes
 }
 
-// refuseFor returns a [refusal] that begins with the text what, and names the objects in lines. It
-// returns nil if lines is empty.
+// refuseFor returns a [permanentError] that begins with the text what, and names the objects in
+// lines. It returns nil if lines is empty.
 func refuseFor(what string, lines []line) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	return refusal(what + ":" + formatSubjects(lines))
+	return permanentError(what + ":" + formatSubjects(lines))
 }
 
 // formatSubjects formats the names of the first maxNamed objects of a report for an error message.

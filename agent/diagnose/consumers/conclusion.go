@@ -10,7 +10,7 @@ import (
 )
 
 // evidence holds the member list and the agents' reports that a survey has collected. Its methods
-// derive a verdict from them, and do no I/O.
+// derive a conclusion from them, and do no I/O.
 type evidence struct {
 	// waits is set if the survey waits for the consumers, and false if it only lists them.
 	waits  bool
@@ -63,9 +63,9 @@ func (a *memberState) accept(l listing, now time.Time) {
 	}
 }
 
-// verdict is the conclusion from a survey's evidence: which members must still be asked, whether
+// conclusion is what follows from a survey's evidence: which members must still be asked, whether
 // any client is behind, and what is unknown.
-type verdict struct {
+type conclusion struct {
 	// ask lists the members from which a first or a newer report is needed.
 	ask []gossip.Member
 	// unasked is set if a member in v.ask has never been asked. silent is set if a member in v.ask
@@ -81,21 +81,21 @@ type verdict struct {
 	absent []consumer.Unknown
 }
 
-func (v *verdict) confirms() bool { return len(v.ask) == 0 && !v.behind && len(v.unknown) == 0 }
+func (v *conclusion) confirms() bool { return len(v.ask) == 0 && !v.behind && len(v.unknown) == 0 }
 
-func (v *verdict) addUnknown(node, format string, args ...any) {
+func (v *conclusion) addUnknown(node, format string, args ...any) {
 	v.unknown = append(v.unknown, consumer.Unknown{Node: node, Reason: fmt.Sprintf(format, args...)})
 }
 
-func (v *verdict) addAbsent(node, format string, args ...any) {
+func (v *conclusion) addAbsent(node, format string, args ...any) {
 	if len(v.absent) < maxNamed {
 		v.absent = append(v.absent, consumer.Unknown{Node: node, Reason: fmt.Sprintf(format, args...)})
 	}
 }
 
-// judge computes the verdict. It decides which members may have consumers of the service, and what
-// is still unknown about those consumers.
-func (e *evidence) judge() (v verdict) {
+// judge computes the conclusion. It decides which members may have consumers of the service, and
+// what is still unknown about those consumers.
+func (e *evidence) judge() (v conclusion) {
 	members := distinct(e.members)
 	if e.askServersFirst(members, &v) {
 		return v
@@ -136,7 +136,7 @@ func distinct(members []gossip.Member) []gossip.Member {
 // askServersFirst adds the live servers to v.ask if the survey has not asked any member yet, and
 // reports whether it has added any. The servers know which agents read the service, so their
 // reports can make it unnecessary to ask the other agents.
-func (e *evidence) askServersFirst(members []gossip.Member, v *verdict) bool {
+func (e *evidence) askServersFirst(members []gossip.Member, v *conclusion) bool {
 	if len(e.agents) > 0 {
 		return false
 	}
@@ -206,7 +206,7 @@ type usage struct {
 	noted, recent, unsure bool
 }
 
-func (e *evidence) judgeMember(m *gossip.Member, u usage, v *verdict) {
+func (e *evidence) judgeMember(m *gossip.Member, u usage, v *conclusion) {
 	a := e.agents[m.ID]
 	e.noteReturn(m.ID, a)
 	switch {
@@ -240,7 +240,7 @@ func (e *evidence) noteReturn(id string, a *memberState) {
 // judgeAbsent decides whether a member that has failed or left prevents a confirmation. Its clients
 // may still have an old list: the agent may be cut off and serving from its cache, or may be
 // restarting while the clients keep their lists.
-func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
+func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *conclusion) {
 	a := e.agents[m.ID]
 	mayHaveClients := u.noted || u.unsure || m.IsServer() || a != nil
 	hadClients := (u.noted && !m.IsServer()) || (a != nil && a.listing != nil && len(a.listing.Consumers) > 0)
@@ -259,7 +259,7 @@ func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
 	}
 }
 
-func (e *evidence) judgeReport(m *gossip.Member, a *memberState, v *verdict) {
+func (e *evidence) judgeReport(m *gossip.Member, a *memberState, v *conclusion) {
 	l, known := a.listing, len(v.unknown)
 	v.behind = v.behind || l.isBehind()
 	restarted := l.SinceStart && l.Reach < e.target.Idle+l.TTL
@@ -291,7 +291,7 @@ func (e *evidence) judgeReport(m *gossip.Member, a *memberState, v *verdict) {
 
 // judgeOutsiders accounts for the agents that read the service but are not in the member list,
 // including those of other datacenters. The survey cannot ask them about their clients.
-func (e *evidence) judgeOutsiders(readers map[string]time.Duration, v *verdict) {
+func (e *evidence) judgeOutsiders(readers map[string]time.Duration, v *conclusion) {
 	others := 0
 	for id, age := range readers {
 		if id != otherDatacenters && age < e.target.Idle {

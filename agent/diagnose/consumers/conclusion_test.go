@@ -63,8 +63,8 @@ func TestJudge(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*scene)
-		// ask names the members that the verdict must want to ask. unknown has the node name and a
-		// part of the reason for each of the verdict's unknown entries.
+		// ask names the members that the conclusion must want to ask. unknown has the node name and a
+		// part of the reason for each of the conclusion's unknown entries.
 		ask     string
 		unknown []string
 		notes   bool
@@ -273,7 +273,7 @@ func FuzzReport(f *testing.F) {
 		if json.Unmarshal(body, &r) == nil {
 			s := &survey{Surveyor: &Surveyor{}, evidence: newScene().evidence}
 			s.store(&r)
-			s.verdict = s.evidence.judge()
+			s.conclusion = s.evidence.judge()
 			finish(s.result(false), nil)
 		}
 	})
