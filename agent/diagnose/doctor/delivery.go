@@ -19,9 +19,7 @@ func (s *Surveyor) respond(ctx context.Context, to event) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	r := s.report(ctx)
-	if to.WantsLinks {
-		s.sendLinks(to.survey, r)
-	}
+	s.sendLinks(to.survey, r)
 	body, err := json.Marshal(response{to.survey, r})
 	if err != nil {
 		return err

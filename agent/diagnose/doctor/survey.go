@@ -34,8 +34,8 @@ type survey struct {
 // the broken link Link.
 type event struct {
 	survey
-	// WantsLinks is set in a survey if the surveying server accepts gossip messages about broken
-	// links.
+	// WantsLinks is set in every survey. Without it, an agent of release 0.17 would send no gossip
+	// messages about broken links.
 	WantsLinks bool   `json:",omitempty"`
 	From       string `json:",omitempty"`
 	Link       Link   `json:",omitzero"`

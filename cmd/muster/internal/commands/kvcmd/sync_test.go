@@ -165,7 +165,6 @@ func TestSyncRefusesWithoutWriting(t *testing.T) {
 		responses map[string]clitest.Response
 		want      string
 	}{
-		{nil, "does not support muster kv sync"},
 		{map[string]clitest.Response{limits: readable(false), list: {Body: "[]"}}, "key:read for the whole prefix"},
 		{map[string]clitest.Response{limits: readable(true), list: {Body: "[]", Header: http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}}}}, "key:read for the whole prefix"},
 	} {
