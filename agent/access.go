@@ -17,7 +17,6 @@ import (
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/routing/store"
 	"github.com/muster-sd/muster/api"
-	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -59,7 +58,7 @@ func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, e
 		return a, err
 	}
 	a.rights = enforce.New(enforce.Config{
-		Scope: acl.Scope{Datacenter: c.Datacenter, Open: c.ACL.Open}, ListKeys: c.ACL.ListKeys, Now: now, Ask: issuers.New().Ask,
+		Datacenter: c.Datacenter, Open: c.ACL.Open, ListKeys: c.ACL.ListKeys, Now: now, Ask: issuers.New().Ask,
 		Caches: p.caches,
 	})
 	return a, nil

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"runtime"
@@ -221,9 +222,7 @@ func same(b *testing.B, a *agenttest.Agent, pattern, target string) (address str
 	header.Set("Content-Length", strconv.Itoa(len(body)))
 	mux := chi.NewMux()
 	mux.Get(pattern, func(w http.ResponseWriter, _ *http.Request) {
-		for name, values := range header {
-			w.Header()[name] = values
-		}
+		maps.Copy(w.Header(), header)
 		_, _ = w.Write(body)
 	})
 	return serve(b, mux)

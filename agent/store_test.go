@@ -34,7 +34,7 @@ func TestRefusals(t *testing.T) {
 		a := newLeader(t)
 		start := a.machine.View().Index
 		registration := func() *health.Register {
-			return &health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "x", Address: "192.0.2.1"}}}
+			return &health.Register{Node: catalog.Node{Name: "x", Address: "192.0.2.1"}}
 		}
 		elsewhere := mvcc.WriteOptions{Datacenter: "dc2"}
 		for _, c := range []struct {

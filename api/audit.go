@@ -177,7 +177,7 @@ func (h *Handler) auditRefusal(r *http.Request, rt *route, rest string) {
 	}
 	c := &call{h: h, r: r, route: cmp.Or(rt, &route{pattern: "/"})}
 	_ = c.parseQuery() // needed to find a token in the query string
-	c.audit = &auditEntry{Record: audit.Record{Result: audit.Denied}}
+	c.audit = &auditEntry{Result: audit.Denied}
 	c.endAudit(rest)
 }
 

@@ -131,15 +131,13 @@ func TestRegister(t *testing.T) {
 		t.Fatalf("got %d %s", w.Code, w.Body)
 	}
 	want := &health.Register{
-		Registration: catalog.Registration{
-			Node: catalog.Node{ID: "i", Name: "n", Address: "10.0.0.1", TaggedAddresses: map[string]string{"lan": "l"},
-				Meta: map[string]string{"k": "v"}, Locality: &catalog.Locality{Region: "r", Zone: "z"}},
-			SkipNodeUpdate: true,
-			Service: &catalog.Service{Node: "n", Kind: "connect-proxy", ID: "s1", Name: "s", Tags: []string{"t"}, Address: "a",
-				TaggedAddresses: map[string]catalog.ServiceAddress{"wan": {Address: "w", Port: 1}}, Meta: map[string]string{"m": "v"}, Port: 8080,
-				SocketPath: "/s", Weights: catalog.Weights{Passing: 5, Warning: 2}, EnableTagOverride: true, Native: true,
-				Proxy: []byte(`{"Config":{"b":1},"DestinationServiceName":"web","Expose":{},"MeshGateway":{},"Mode":""}`)},
-		},
+		Node: catalog.Node{ID: "i", Name: "n", Address: "10.0.0.1", TaggedAddresses: map[string]string{"lan": "l"},
+			Meta: map[string]string{"k": "v"}, Locality: &catalog.Locality{Region: "r", Zone: "z"}},
+		SkipNodeUpdate: true,
+		Service: &catalog.Service{Node: "n", Kind: "connect-proxy", ID: "s1", Name: "s", Tags: []string{"t"}, Address: "a",
+			TaggedAddresses: map[string]catalog.ServiceAddress{"wan": {Address: "w", Port: 1}}, Meta: map[string]string{"m": "v"}, Port: 8080,
+			SocketPath: "/s", Weights: catalog.Weights{Passing: 5, Warning: 2}, EnableTagOverride: true, Native: true,
+			Proxy: []byte(`{"Config":{"b":1},"DestinationServiceName":"web","Expose":{},"MeshGateway":{},"Mode":""}`)},
 		Checks: []health.Check{
 			{ID: "c1", Name: "one", Status: health.Passing, Notes: "n", Output: "o", ServiceID: "s1"},
 			{Node: "n", ID: "c2", Definition: health.Definition{TCP: "10.0.0.1:22", Interval: 10 * time.Second, Timeout: time.Second,

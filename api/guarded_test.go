@@ -44,7 +44,7 @@ const root = "11111111-2222-4333-8444-555555555500"
 // the agent.
 func newGuarded(t testing.TB) *guarded {
 	g := &guarded{mocks: newMocks(), Machine: state.NewMachine(), t: t, tokens: fakeTokens{}}
-	g.rights = enforce.New(enforce.Config{Scope: acl.Scope{Datacenter: "dc1"}, Now: time.Now})
+	g.rights = enforce.New(enforce.Config{Datacenter: "dc1", Now: time.Now})
 	management := acl.ManagementToken("11111111-2222-4333-8444-000000000000", root, "Initial Management Token", 1)
 	g.must(acl.NewInstall(1, &management))
 	services := []*catalog.Service{{ID: "db-1", Name: "db", Node: "n1"}, {ID: "web-1", Name: "web", Node: "n1"}}
@@ -52,7 +52,7 @@ func newGuarded(t testing.TB) *guarded {
 	for _, s := range services {
 		check := &health.Check{ID: "of-" + s.Name, Node: "n1", ServiceID: s.ID, ServiceName: s.Name, Status: health.Passing}
 		checks = append(checks, check)
-		g.must(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}, Service: s}, Checks: []health.Check{*check, *checks[0]}})
+		g.must(&health.Register{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}, Service: s, Checks: []health.Check{*check, *checks[0]}})
 	}
 	g.must(&catalog.SetCoordinates{Coordinates: []catalog.Coordinate{{Node: "n1", Height: 1e-5}}})
 	for _, key := range []string{"app/a", "app/secret"} {

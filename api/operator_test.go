@@ -238,7 +238,7 @@ func TestAutopilotState(t *testing.T) {
 	m := newMocks()
 	m.operator.state = func(mvcc.ReadOptions) (apitype.AutopilotState, error) {
 		servers := append(pair(), apitype.ServerHealth{ID: "c", Voter: true})
-		return apitype.AutopilotState{AutopilotHealth: apitype.AutopilotHealth{FailureTolerance: 1, Servers: servers}, OptimisticFailureTolerance: 2}, nil
+		return apitype.AutopilotState{FailureTolerance: 1, Servers: servers, OptimisticFailureTolerance: 2}, nil
 	}
 	h := m.handler(t)
 	run(t, h, []exchange{{request: "GET /v1/operator/autopilot/state", status: 200, body: `{"Healthy":false,"FailureTolerance":1,"OptimisticFailureTolerance":2,"Servers":{` +

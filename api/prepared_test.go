@@ -187,7 +187,7 @@ func TestTemplates(t *testing.T) {
 		{"all-web", `"Service":"web"`},
 	} {
 		got := g.ok("GET /v1/query/"+c.name+"/explain", "")
-		for _, want := range strings.Fields(c.want) {
+		for want := range strings.FieldsSeq(c.want) {
 			if !strings.Contains(got, want) {
 				t.Errorf("%s: %s, want %s", c.name, got, want)
 			}

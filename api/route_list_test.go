@@ -82,7 +82,7 @@ func describeACL(r aclRule) string {
 	}
 	m := newMocks()
 	m.local.checks = func() []*health.Check { return []*health.Check{{ID: "service-check", ServiceID: "web"}} }
-	c := &call{h: &Handler{Deps: Deps{Local: &m.local}}}
+	c := &call{h: &Handler{Local: &m.local}}
 	resource, _, _ := r.subject(c)
 	text := fmt.Sprintf("`%s:%s`", resource, r.access)
 	c.rest = "service-check"

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/auth/enforce"
-	"github.com/muster-sd/muster/catalog/acl"
 )
 
 func TestScriptChecksFromOtherHosts(t *testing.T) {
@@ -37,7 +36,7 @@ func TestScriptChecksFromOtherHosts(t *testing.T) {
 		"left to the local registry": {check: script, from: other, disabled: true},
 	} {
 		g := newGuarded(t)
-		g.rights = enforce.New(enforce.Config{Scope: acl.Scope{Datacenter: "dc1", Open: true}, Now: g.rights.Now})
+		g.rights = enforce.New(enforce.Config{Datacenter: "dc1", Open: true, Now: g.rights.Now})
 		h := g.http
 		if h.Config.ACLDefaultPolicy = c.policy; c.policy == "" {
 			h.Access = nil

@@ -81,8 +81,8 @@ func (b *sessionBody) UnmarshalJSON(text []byte) error {
 }
 
 func createSession(c *call) (any, error) {
-	body := sessionBody{sessionShape: sessionShape{Node: c.h.Config.NodeName, LockDelay: lockDelay(defaultLockDelay), Behavior: session.Release,
-		NodeChecks: []string{health.SerfHealth}}}
+	body := sessionBody{Node: c.h.Config.NodeName, LockDelay: lockDelay(defaultLockDelay), Behavior: session.Release,
+		NodeChecks: []string{health.SerfHealth}}
 	if c.r.ContentLength != 0 {
 		if err := c.decode(&body); err != nil {
 			return nil, err

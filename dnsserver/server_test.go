@@ -183,8 +183,7 @@ func TestRunEndsWithQueriesUnderWayAnswered(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := idle.Read(make([]byte, 1)); err != io.EOF {
-		var reset *net.OpError
-		if !errors.As(err, &reset) {
+		if _, ok := errors.AsType[*net.OpError](err); !ok {
 			t.Errorf("the idle connection: got %v, want its end", err)
 		}
 	}

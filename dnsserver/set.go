@@ -1,6 +1,9 @@
 package dnsserver
 
-import "net/netip"
+import (
+	"net/netip"
+	"slices"
+)
 
 // smallSet is the largest size at which a set uses linear search.
 const smallSet = 16
@@ -14,10 +17,8 @@ type set[K comparable] struct {
 // add adds a member and reports whether it is new.
 func (s *set[K]) add(key K) bool {
 	if len(s.many) == 0 {
-		for _, k := range s.few {
-			if k == key {
-				return false
-			}
+		if slices.Contains(s.few, key) {
+			return false
 		}
 		if len(s.few) < smallSet {
 			s.few = append(s.few, key)

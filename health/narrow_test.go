@@ -56,7 +56,7 @@ func TestDistributeForANamedPort(t *testing.T) {
 		{"h+ h2 o+", "h+:100 | o+:0", false, 1},
 	} {
 		var entries []Entry
-		for _, id := range strings.Fields(c.instances) {
+		for id := range strings.FieldsSeq(c.instances) {
 			entries = append(entries, build(id))
 		}
 		d := Distribute(entries, Caller{Port: "GRPC", Zone: "here"})

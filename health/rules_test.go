@@ -12,7 +12,7 @@ import (
 )
 
 func register(checks ...health.Check) *health.Register {
-	return &health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "a", Address: "10.0.0.1"}}, Checks: checks}
+	return &health.Register{Node: catalog.Node{Name: "a", Address: "10.0.0.1"}, Checks: checks}
 }
 
 func TestRefusedRegistrations(t *testing.T) {

@@ -35,7 +35,7 @@ func labelled(label string) string {
 		return err.Error()
 	}
 	var found []string
-	for _, stack := range strings.Split(profile.String(), "\n\n") {
+	for stack := range strings.SplitSeq(profile.String(), "\n\n") {
 		if strings.Contains(stack, fmt.Sprintf("%q:%q", labelName, label)) {
 			found = append(found, stack)
 		}

@@ -400,7 +400,7 @@ func TestCompareWithZeros(t *testing.T) {
 // Every key that Consul reloads is marked as reloadable. The exception is
 // performance.raft_multiplier, because Muster's leader leases depend on it.
 func TestReloadTable(t *testing.T) {
-	for _, path := range strings.Fields(`services checks node_meta watches log_level recursors telemetry.prefix_filter
+	for path := range strings.FieldsSeq(`services checks node_meta watches log_level recursors telemetry.prefix_filter
 		dns_config.node_ttl dns_config.only_passing dns_config.soa.min_ttl dns_config.recursor_timeout
 		limits.http_max_conns_per_client limits.rpc_max_conns_per_client discard_check_output discovery_cache_max_age enable_debug
 		raft_snapshot_threshold raft_snapshot_interval raft_trailing_logs limits.rpc_rate limits.rpc_max_burst limits.rpc_client_timeout limits.request_limits.mode cache.entry_fetch_rate
@@ -409,7 +409,7 @@ func TestReloadTable(t *testing.T) {
 			t.Errorf("%s needs a restart", path)
 		}
 	}
-	for _, path := range strings.Fields(`ports.http bind_addr advertise_addr datacenter node_name node_id server bootstrap domain alt_domain data_dir encrypt
+	for path := range strings.FieldsSeq(`ports.http bind_addr advertise_addr datacenter node_name node_id server bootstrap domain alt_domain data_dir encrypt
 		performance.raft_multiplier acl.enabled acl.default_policy gossip_lan.probe_interval retry_join enable_script_checks check_output_max_size check_update_interval
 		log_file log_json telemetry.statsd_address telemetry.filter_default limits.kv_max_value_size leave_on_terminate skip_leave_on_interrupt`) {
 		if table.paths[path].key.Reloadable {

@@ -28,7 +28,7 @@ func (r *resolver) watches() {
 // watch converts the record of a watch into a definition, and records any errors in it.
 func (r *resolver) watch(s record) watch.Definition {
 	const of = "watches."
-	d := watch.Definition{Query: watch.Query{
+	d := watch.Definition{
 		Type:        get[string](s, of+"type"),
 		Datacenter:  get[string](s, of+"datacenter"),
 		Token:       get[string](s, of+"token"),
@@ -40,8 +40,7 @@ func (r *resolver) watch(s record) watch.Definition {
 		Tags:        wordsOf(get[*node](s, of+"tag")),
 		PassingOnly: get[bool](s, of+"passingonly"),
 		State:       get[string](s, of+"state"),
-		Name:        get[string](s, of+"name"),
-	}}
+		Name:        get[string](s, of+"name")}
 	if d.Type == "" {
 		r.errs.add(s.pos, "a watch requires a type")
 		return d

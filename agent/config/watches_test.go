@@ -23,13 +23,13 @@ func TestWatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []watch.Definition{
-		{Query: watch.Query{Type: "key", Key: "app/a", Token: "t", Datacenter: "dc1", Stale: true}, Args: []string{"true", "it's"}},
-		{Query: watch.Query{Type: "keyprefix", Prefix: "app/"}, Args: subprocess.Shell("cat > /dev/null && true")},
-		{Query: watch.Query{Type: "service", Service: "web", Tags: []string{"v1"}, PassingOnly: true, Filter: "Node.Meta.a == b"}, Args: []string{"true"}},
-		{Query: watch.Query{Type: "service", Service: "web", Tags: []string{"v1", "blue"}}, HTTP: &watch.URL{URL: "http://127.0.0.1:1/x", Method: "POST", Timeout: 10 * time.Second}},
-		{Query: watch.Query{Type: "checks", State: "critical"}, HTTP: &watch.URL{
+		{Type: "key", Key: "app/a", Token: "t", Datacenter: "dc1", Stale: true, Args: []string{"true", "it's"}},
+		{Type: "keyprefix", Prefix: "app/", Args: subprocess.Shell("cat > /dev/null && true")},
+		{Type: "service", Service: "web", Tags: []string{"v1"}, PassingOnly: true, Filter: "Node.Meta.a == b", Args: []string{"true"}},
+		{Type: "service", Service: "web", Tags: []string{"v1", "blue"}, HTTP: &watch.URL{URL: "http://127.0.0.1:1/x", Method: "POST", Timeout: 10 * time.Second}},
+		{Type: "checks", State: "critical", HTTP: &watch.URL{
 			URL: "https://example.com", Method: "PUT", Timeout: 3 * time.Second, Header: map[string][]string{"A": {"b", "c"}}, TLSSkipVerify: true}},
-		{Query: watch.Query{Type: "event", Name: "deploy"}, Args: []string{"true"}},
+		{Type: "event", Name: "deploy", Args: []string{"true"}},
 	}
 	for i, d := range c.Watches {
 		if !reflect.DeepEqual(d, want[i]) {

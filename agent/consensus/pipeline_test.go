@@ -32,8 +32,8 @@ func readerOf(data []byte) *wireReader {
 }
 
 var sampleRequest = &raft.AppendEntriesRequest{
-	RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("a"), Addr: []byte("a")},
-	Term:      7, PrevLogEntry: 1 << 40, PrevLogTerm: 5, LeaderCommitIndex: 9,
+	ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("a"), Addr: []byte("a"),
+	Term: 7, PrevLogEntry: 1 << 40, PrevLogTerm: 5, LeaderCommitIndex: 9,
 	Entries: []*raft.Log{
 		{Index: 1<<40 + 1, Term: 6, Type: raft.LogBarrier},
 		{Index: 1<<40 + 2, Term: 7, Data: bytes.Repeat([]byte("data"), 2000), Extensions: []byte("tag"), AppendedAt: time.Unix(1e9, 5)},

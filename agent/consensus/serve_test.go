@@ -32,7 +32,7 @@ func TestLargeEntryIsDecodedOnce(t *testing.T) {
 	defer leader.Close()
 
 	request := &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("x"), Addr: []byte("x")}, Term: 1,
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("x"), Addr: []byte("x"), Term: 1,
 		Entries: []*raft.Log{{Index: 1, Term: 1, Data: bytes.Repeat([]byte{1}, MaxCommandBytes)}},
 	}
 	var response raft.AppendEntriesResponse

@@ -24,9 +24,8 @@ func TestLateHandOverIsRefused(t *testing.T) {
 		m.agree(1, m.all...)
 		target := m.others(leader)[0]
 		ask := func(term uint64, from string) error {
-			return target.transport.checkTransfer(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-				ID: []byte(from), Addr: binary.BigEndian.AppendUint64([]byte(transferMark), term),
-			}})
+			return target.transport.checkTransfer(&raft.TimeoutNowRequest{
+				ID: []byte(from), Addr: binary.BigEndian.AppendUint64([]byte(transferMark), term)})
 		}
 		term := leader.raft.CurrentTerm()
 		if err := ask(term, leader.cfg.ID); err != nil {
@@ -36,7 +35,7 @@ func TestLateHandOverIsRefused(t *testing.T) {
 			"an older term":    ask(term-1, leader.cfg.ID),
 			"another server":   ask(term, m.others(leader)[1].cfg.ID),
 			"no term":          target.transport.checkTransfer(&raft.TimeoutNowRequest{}),
-			"a term cut short": target.transport.checkTransfer(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: []byte(transferMark + "1234")}}),
+			"a term cut short": target.transport.checkTransfer(&raft.TimeoutNowRequest{Addr: []byte(transferMark + "1234")}),
 		} {
 			if err == nil || !strings.HasPrefix(err.Error(), transferRefused) {
 				t.Errorf("%s: %v", name, err)

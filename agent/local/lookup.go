@@ -78,7 +78,7 @@ func (t *table) ClientService(id string) *ClientService {
 	if s == nil || s.source != fromClient {
 		return nil
 	}
-	out := &ClientService{Registration: check.Registration{Service: *s.row, Token: t.serviceToken(s)}, States: t.rowsOf(id)}
+	out := &ClientService{Service: *s.row, Token: t.serviceToken(s), States: t.rowsOf(id)}
 	for _, row := range out.States {
 		c := t.checks[row.ID]
 		out.Checks = append(out.Checks, c.def)

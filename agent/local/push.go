@@ -86,7 +86,7 @@ func (w *writer) writeNode(ctx context.Context) error {
 	if isDone {
 		return nil
 	}
-	err := w.register(ctx, t.options(t.tokens.Agent(), mvcc.Origin{}), &health.Register{Registration: catalog.Registration{Node: node}})
+	err := w.register(ctx, t.options(t.tokens.Agent(), mvcc.Origin{}), &health.Register{Node: node})
 	if denied(err) || mvcc.CodeOf(err) == mvcc.DiskFull {
 		w.reportRejection(err, "node", registering, node.Name)
 		t.mu.Lock()

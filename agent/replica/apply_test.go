@@ -36,7 +36,7 @@ func newSecuredLeader(t *testing.T) *Store {
 	for _, cmd := range []any{
 		acl.NewInstall(0, nil),
 		&acl.Bootstrap{Token: acl.ManagementToken(someID, "root", "", 0)},
-		&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "192.0.2.1"}}},
+		&health.Register{Node: catalog.Node{Name: "n1", Address: "192.0.2.1"}},
 	} {
 		if err := s.ApplyOwn(t.Context(), mvcc.WriteOptions{}, cmd); err != nil {
 			t.Fatal(err)

@@ -67,10 +67,9 @@ func change(t *testing.T, m *state.Machine, r *rand.Rand, index uint64) {
 	case 2:
 		cmd = &catalog.Deregister{Node: node, CheckID: "c"}
 	default:
-		reg := &health.Register{Registration: catalog.Registration{
+		reg := &health.Register{
 			Node:           catalog.Node{Name: node, Address: fmt.Sprint(r.IntN(2)), Meta: map[string]string{"rack": fmt.Sprint(r.IntN(2)), "os": "x"}},
-			SkipNodeUpdate: r.IntN(2) == 0,
-		}}
+			SkipNodeUpdate: r.IntN(2) == 0}
 		if r.IntN(2) == 0 {
 			reg.Service = &catalog.Service{ID: id, Name: fmt.Sprintf("web%d", r.IntN(2)), Tags: []string{"a", "b"}[:r.IntN(3)], Port: r.IntN(2)}
 		}
@@ -120,12 +119,11 @@ func TestCachedAnswersAreBoundedInBytes(t *testing.T) {
 	s, m := newAlone(Config{}), state.NewMachine()
 	for i := range 2 * maxAnswerBytes / size {
 		name := fmt.Sprint(i)
-		entry, err := state.Encode(&health.Register{Registration: catalog.Registration{
-			Node: catalog.Node{Name: "n"}, Service: &catalog.Service{ID: name, Name: name},
-		}}, 1, mvcc.Origin{})
+		entry, err := state.Encode(&health.Register{
+			Node: catalog.Node{Name: "n"}, Service: &catalog.Service{ID: name, Name: name}}, 1, mvcc.Origin{})
 		if i == 0 { // a node check is part of every result
 			entry, err = state.Encode(&health.Register{
-				Registration: catalog.Registration{Node: catalog.Node{Name: "n"}}, Checks: []health.Check{{ID: "c", Notes: strings.Repeat("x", size)}},
+				Node: catalog.Node{Name: "n"}, Checks: []health.Check{{ID: "c", Notes: strings.Repeat("x", size)}},
 			}, 1, mvcc.Origin{})
 		}
 		if err != nil {

@@ -72,9 +72,8 @@ func newWebService(t *testing.T) *webService {
 
 func (w *webService) register(node string, port int) {
 	w.t.Helper()
-	if _, err := apply(w.t.Context(), w.store, &health.Register{Registration: catalog.Registration{
-		Node: catalog.Node{Name: node, Address: "192.0.2.1"}, Service: &catalog.Service{ID: "web", Name: "web", Port: port},
-	}}); err != nil {
+	if _, err := apply(w.t.Context(), w.store, &health.Register{
+		Node: catalog.Node{Name: node, Address: "192.0.2.1"}, Service: &catalog.Service{ID: "web", Name: "web", Port: port}}); err != nil {
 		w.t.Fatal(err)
 	}
 }

@@ -39,8 +39,7 @@ func ReadError(err error) error {
 // attempt. If that error is an [mvcc.Error], whose code clients understand, it is returned.
 // Otherwise the result is "No cluster leader".
 func Because(err error) error {
-	var known *mvcc.Error
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*mvcc.Error](err); ok {
 		return known
 	}
 	return noLeader(err)
@@ -50,8 +49,7 @@ func Because(err error) error {
 // fault.
 func noLeader(err error) error {
 	text := "No cluster leader"
-	var fault *consensus.Fault
-	if errors.As(err, &fault) {
+	if fault, ok := errors.AsType[*consensus.Fault](err); ok {
 		text += ": " + fault.Error()
 	}
 	return &mvcc.Error{Code: mvcc.NoLeader, Text: text}

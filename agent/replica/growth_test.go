@@ -70,9 +70,8 @@ func fillWith(t *testing.T, s *Store, command func(i int) any) (int, string) {
 func newKey(i int) any { return &kv.Set{Key: fmt.Sprint("fill/", i), Value: make([]byte, 2000)} }
 
 func newInstance(i int) any {
-	return &health.Register{Registration: catalog.Registration{
-		Node: catalog.Node{Name: "n", Address: "192.0.2.1"}, Service: &catalog.Service{ID: fmt.Sprint("web", i), Name: "web"},
-	}}
+	return &health.Register{
+		Node: catalog.Node{Name: "n", Address: "192.0.2.1"}, Service: &catalog.Service{ID: fmt.Sprint("web", i), Name: "web"}}
 }
 
 func TestDiscoveryHasItsOwnRoom(t *testing.T) {

@@ -19,9 +19,8 @@ func TestNobodyIsWokenForWhatIsNotThere(t *testing.T) {
 		b := newLeader(t)
 		write := func(name string) {
 			set(t, b, name+"/key", "1")
-			r := &health.Register{Registration: catalog.Registration{
-				Node: catalog.Node{Name: name, Address: "10.0.0.1"}, Service: &catalog.Service{ID: name, Name: name},
-			}}
+			r := &health.Register{
+				Node: catalog.Node{Name: name, Address: "10.0.0.1"}, Service: &catalog.Service{ID: name, Name: name}}
 			if _, err := apply(t.Context(), b, r); err != nil {
 				t.Fatal(err)
 			}

@@ -13,7 +13,7 @@ import (
 func TestDrainFollowsARenamedNode(t *testing.T) {
 	const id, otherID = "11111111-1111-1111-1111-111111111111", "22222222-2222-2222-2222-222222222222"
 	register := func(name, id string, checks ...health.Check) *health.Register {
-		return &health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: name, ID: id, Address: "192.0.2.1"}}, Checks: checks}
+		return &health.Register{Node: catalog.Node{Name: name, ID: id, Address: "192.0.2.1"}, Checks: checks}
 	}
 	liveness := func(status health.Status) health.Check {
 		return health.Check{ID: health.SerfHealth, Name: "alive", Status: status}

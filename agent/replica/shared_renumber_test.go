@@ -29,7 +29,7 @@ func numbered(names ...string) *shared.Register {
 	for i, name := range names {
 		c.Checks = append(c.Checks, shared.NewCheck{
 			Row:        health.Check{ID: fmt.Sprint("service:web:", i+1), Name: name, Status: health.Passing},
-			Definition: &shared.Definition{Definition: health.Definition{TTL: time.Hour}},
+			Definition: &shared.Definition{TTL: time.Hour},
 		})
 	}
 	return c

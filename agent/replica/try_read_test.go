@@ -15,9 +15,8 @@ import (
 
 func registerWeb(t *testing.T, s *Store, port int) {
 	t.Helper()
-	cmd := &health.Register{Registration: catalog.Registration{
-		Node: catalog.Node{Name: "host", Address: "10.0.0.1"}, Service: &catalog.Service{ID: "web", Name: "web", Port: port},
-	}}
+	cmd := &health.Register{
+		Node: catalog.Node{Name: "host", Address: "10.0.0.1"}, Service: &catalog.Service{ID: "web", Name: "web", Port: port}}
 	if _, err := apply(t.Context(), s, cmd); err != nil {
 		t.Fatal(err)
 	}

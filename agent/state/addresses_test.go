@@ -16,7 +16,7 @@ func TestApplyDoesNotTrimAddresses(t *testing.T) {
 	const address = "192.0.2.1 "
 	node, service := catalog.Node{Name: "n", Address: address}, catalog.Service{Node: "n", ID: "web", Name: "web", Address: address}
 	for _, cmd := range []any{
-		&health.Register{Registration: catalog.Registration{Node: node, Service: &service}},
+		&health.Register{Node: node, Service: &service},
 		&health.Transaction{Ops: []health.TxnOp{
 			{Node: &catalog.NodeOp{Verb: catalog.VerbSet, Node: node}},
 			{Service: &catalog.ServiceOp{Verb: catalog.VerbSet, Service: service}},

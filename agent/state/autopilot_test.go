@@ -3,6 +3,7 @@ package state
 import (
 	"bytes"
 	"context"
+	"maps"
 	"reflect"
 	"testing"
 	"time"
@@ -110,10 +111,9 @@ func TestUsage(t *testing.T) {
 	index := uint64(0)
 	put := func(node, id, name, kind string, native bool) {
 		index++
-		m.Apply(entry(t, index, &health.Register{Registration: catalog.Registration{
+		m.Apply(entry(t, index, &health.Register{
 			Node:    catalog.Node{Name: node, Address: "10.0.0.1"},
-			Service: &catalog.Service{ID: id, Name: name, Kind: kind, Native: native},
-		}}))
+			Service: &catalog.Service{ID: id, Name: name, Kind: kind, Native: native}}))
 	}
 	counts := func() *UsageCounts {
 		a, err := m.View().Query(&Usage{}, nil)
@@ -127,9 +127,7 @@ func TestUsage(t *testing.T) {
 	}
 	mesh := func(change map[string]int) map[string]int {
 		out := map[string]int{"api-gateway": 0, "connect-native": 0, "connect-proxy": 0, "ingress-gateway": 0, "mesh-gateway": 0, "terminating-gateway": 0}
-		for k, n := range change {
-			out[k] = n
-		}
+		maps.Copy(out, change)
 		return out
 	}
 	if got, want := counts(), (&UsageCounts{ConnectServiceInstances: mesh(nil)}); !reflect.DeepEqual(got, want) {

@@ -25,11 +25,9 @@ func registration(i, port int) *health.Register {
 	node := fmt.Sprintf("node-%d", i/10)
 	id := fmt.Sprintf("web-%d", i)
 	return &health.Register{
-		Registration: catalog.Registration{
-			Node:    catalog.Node{Name: node, Address: "10.0.0.1"},
-			Service: &catalog.Service{ID: id, Name: fmt.Sprintf("web%d", i%100), Port: port, Tags: []string{"a", "b"}, Weights: catalog.Weights{Passing: 1, Warning: 1}},
-		},
-		Checks: []health.Check{{Node: node, ID: "c-" + id, ServiceID: id, Name: "up", Status: health.Passing}},
+		Node:    catalog.Node{Name: node, Address: "10.0.0.1"},
+		Service: &catalog.Service{ID: id, Name: fmt.Sprintf("web%d", i%100), Port: port, Tags: []string{"a", "b"}, Weights: catalog.Weights{Passing: 1, Warning: 1}},
+		Checks:  []health.Check{{Node: node, ID: "c-" + id, ServiceID: id, Name: "up", Status: health.Passing}},
 	}
 }
 
@@ -41,16 +39,14 @@ func pool(tb testing.TB, n int) []health.Entry {
 	for i := range n {
 		node, id := fmt.Sprintf("node-%04d", i/2), fmt.Sprintf("web-%d", i)
 		m.Apply(entry(tb, uint64(i+1), &health.Register{
-			Registration: catalog.Registration{
-				Node: catalog.Node{
-					Name: node, ID: fmt.Sprintf("7b1c9f5e-0000-4000-8000-%012d", i/2), Address: fmt.Sprintf("10.0.%d.%d", i/512, i/2%256),
-					TaggedAddresses: map[string]string{"lan": "10.0.0.1", "lan_ipv4": "10.0.0.1", "wan": "10.0.0.1", "wan_ipv4": "10.0.0.1"},
-					Meta:            map[string]string{"rack": fmt.Sprint(i % 8), "muster-version": "0.2.0"},
-				},
-				Service: &catalog.Service{
-					ID: id, Name: "web", Port: 8000 + i%1000, Address: "", Tags: []string{"v2", "primary", "http"},
-					Meta: map[string]string{"version": "2.1.7"}, Weights: catalog.Weights{Passing: 1, Warning: 1},
-				},
+			Node: catalog.Node{
+				Name: node, ID: fmt.Sprintf("7b1c9f5e-0000-4000-8000-%012d", i/2), Address: fmt.Sprintf("10.0.%d.%d", i/512, i/2%256),
+				TaggedAddresses: map[string]string{"lan": "10.0.0.1", "lan_ipv4": "10.0.0.1", "wan": "10.0.0.1", "wan_ipv4": "10.0.0.1"},
+				Meta:            map[string]string{"rack": fmt.Sprint(i % 8), "muster-version": "0.2.0"},
+			},
+			Service: &catalog.Service{
+				ID: id, Name: "web", Port: 8000 + i%1000, Address: "", Tags: []string{"v2", "primary", "http"},
+				Meta: map[string]string{"version": "2.1.7"}, Weights: catalog.Weights{Passing: 1, Warning: 1},
 			},
 			Checks: []health.Check{
 				{ID: health.SerfHealth, Name: health.SerfHealthName, Status: health.Passing, Output: health.SerfAlive},

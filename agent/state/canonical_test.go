@@ -59,8 +59,8 @@ func randomize(r *rand.Rand, v reflect.Value) {
 		v.Set(reflect.New(v.Type().Elem()))
 		randomize(r, v.Elem())
 	case reflect.Struct:
-		for i := range v.NumField() {
-			randomize(r, v.Field(i))
+		for _, field := range v.Fields() {
+			randomize(r, field)
 		}
 		if s, ok := v.Addr().Interface().(*catalog.Service); ok && len(s.Ports) == 0 {
 			s.Ports = nil // an empty list is omitted

@@ -31,7 +31,7 @@ var reads = []struct {
 }
 
 func node(name, addr string) *health.Register {
-	return &health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: name, Address: addr}}}
+	return &health.Register{Node: catalog.Node{Name: name, Address: addr}}
 }
 
 func on(r *health.Register, service *catalog.Service, checks ...health.Check) *health.Register {

@@ -20,8 +20,8 @@ func randomCatalogCommand(r *rand.Rand) any {
 	switch r.IntN(12) {
 	case 0:
 		return &health.Register{
-			Registration: catalog.Registration{Node: catalog.Node{Name: node, Address: fmt.Sprint(r.IntN(2))}, SkipNodeUpdate: r.IntN(2) == 0},
-			Checks:       []health.Check{{ID: []string{"disk", health.SerfHealth}[r.IntN(2)], Status: status}},
+			Node: catalog.Node{Name: node, Address: fmt.Sprint(r.IntN(2))}, SkipNodeUpdate: r.IntN(2) == 0,
+			Checks: []health.Check{{ID: []string{"disk", health.SerfHealth}[r.IntN(2)], Status: status}},
 		}
 	case 1:
 		return &catalog.Deregister{Node: node, CheckID: []string{"disk", "s0"}[r.IntN(2)]}

@@ -40,21 +40,20 @@ func begunCluster(t *testing.T, id byte) *logged {
 }
 
 func gossipOf(node string, status health.Status) *health.Register {
-	return &health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: node}}, Checks: []health.Check{{ID: health.SerfHealth, Status: status}}}
+	return &health.Register{Node: catalog.Node{Name: node}, Checks: []health.Check{{ID: health.SerfHealth, Status: status}}}
 }
 
 func webOn(node, id string, status health.Status) *health.Register {
 	return &health.Register{
-		Registration: catalog.Registration{Node: catalog.Node{Name: node}, Service: &catalog.Service{ID: id, Name: "web"}},
-		Checks:       []health.Check{{ID: id, ServiceID: id, Status: status}},
+		Node: catalog.Node{Name: node}, Service: &catalog.Service{ID: id, Name: "web"},
+		Checks: []health.Check{{ID: id, ServiceID: id, Status: status}},
 	}
 }
 
 func nodeWith(id, version string) *health.Register {
-	return &health.Register{Registration: catalog.Registration{
+	return &health.Register{
 		Node:    catalog.Node{Name: "n", ID: id, Meta: map[string]string{"consul-version": version}},
-		Service: &catalog.Service{ID: "b", Name: "web"},
-	}}
+		Service: &catalog.Service{ID: "b", Name: "web"}}
 }
 
 const nodeID = "11111111-2222-4333-8444-555555555555"
@@ -63,7 +62,7 @@ func webOnApps(id string, checks ...string) *shared.Register {
 	r := &shared.Register{Node: "apps", ServiceID: id, Service: &catalog.Service{Name: "web"}, Replace: true}
 	for _, check := range checks {
 		r.Checks = append(r.Checks, shared.NewCheck{
-			Row: health.Check{ID: check, Status: health.Passing}, Definition: &shared.Definition{Definition: health.Definition{TTL: time.Minute}},
+			Row: health.Check{ID: check, Status: health.Passing}, Definition: &shared.Definition{TTL: time.Minute},
 		})
 	}
 	return r

@@ -262,8 +262,7 @@ func TestGoldenSnapshot(t *testing.T) {
 // it.
 func extended(typ, field reflect.Type) reflect.Type {
 	var fields []reflect.StructField
-	for i := range typ.NumField() {
-		f := typ.Field(i)
+	for f := range typ.Fields() {
 		f.Anonymous = false // the field's tag still gives it the same name
 		fields = append(fields, f)
 	}

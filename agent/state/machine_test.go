@@ -48,10 +48,9 @@ func randomCommand(r *rand.Rand) any {
 	case 7:
 		return &catalog.Deregister{Node: node, CheckID: "c" + service}
 	case 8, 9, 10:
-		reg := &health.Register{Registration: catalog.Registration{
+		reg := &health.Register{
 			Node:           catalog.Node{Name: node, ID: fmt.Sprintf("id-%d", r.IntN(6)), Address: fmt.Sprintf("10.0.0.%d", r.IntN(3))},
-			SkipNodeUpdate: r.IntN(4) == 0,
-		}}
+			SkipNodeUpdate: r.IntN(4) == 0}
 		if r.IntN(3) > 0 {
 			reg.Service = &catalog.Service{ID: service, Name: fmt.Sprintf("web%d", r.IntN(3)), Port: r.IntN(2), Meta: map[string]string{"a": "b", "c": "d"}}
 			if reg.Service.Port == 1 && reg.SkipNodeUpdate {

@@ -102,7 +102,7 @@ var generatedRows = map[string]func(rowShape) any{
 		return &prepared.Query{ID: s.id, Name: s.id, Service: prepared.Service{Near: s.text, Tags: s.list, NodeMeta: s.pairs}}
 	},
 	"Znode": func(s rowShape) any {
-		grants := each(s.list, func(id string) znode.Grant { return znode.Grant{Identity: znode.Identity{Scheme: "digest", ID: id}} })
+		grants := each(s.list, func(id string) znode.Grant { return znode.Grant{Scheme: "digest", ID: id} })
 		return &znode.Node{Path: "/" + s.id, Data: s.data, ACL: grants, Owner: int64(len(s.list))}
 	},
 	"ZooKeeperSession": func(s rowShape) any { return &znode.Session{ID: s.n, PasswordHash: make([]byte, 32), Client: s.id} },
@@ -119,7 +119,7 @@ var generatedRows = map[string]func(rowShape) any{
 	},
 	"SharedReplacement": func(s rowShape) any { return &shared.Replacement{Node: "node", ServiceID: s.id, Address: s.text} },
 	"BridgeClaim":       func(s rowShape) any { return &bridge.Claim{Bridge: "b", Service: s.id, Name: s.text} },
-	"Bridge":            func(s rowShape) any { return &bridge.Bridge{Definition: bridge.Definition{Name: s.id, CACert: s.text}} },
+	"Bridge":            func(s rowShape) any { return &bridge.Bridge{Name: s.id, CACert: s.text} },
 	"MigrationMark":     func(s rowShape) any { return &migration.Object{Kind: "key", ID: s.id + s.text} },
 }
 
@@ -209,7 +209,7 @@ func TestEstimateFollowsTheData(t *testing.T) {
 
 func TestGrowth(t *testing.T) {
 	register := func(service *catalog.Service, checks ...health.Check) *health.Register {
-		return &health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n", Address: "192.0.2.1"}, Service: service}, Checks: checks}
+		return &health.Register{Node: catalog.Node{Name: "n", Address: "192.0.2.1"}, Service: service, Checks: checks}
 	}
 	checks := func(service string, n int) (list []health.Check) {
 		for i := range n {

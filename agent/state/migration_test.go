@@ -31,9 +31,9 @@ func TestMigrationIsEnforcedInApply(t *testing.T) {
 		{&kv.Delete{Key: "early"}, false},
 		{&migration.Step{Action: migration.Begin}, false},
 		{&kv.Set{Key: "app/a"}, true},
-		{&health.Register{Registration: catalog.Registration{Node: marked}, Checks: []health.Check{{ID: health.SerfHealth}}}, false},
+		{&health.Register{Node: marked, Checks: []health.Check{{ID: health.SerfHealth}}}, false},
 		{&migration.Import{Epoch: 1, ACL: acl.Import{Policies: []acl.Policy{{ID: "p", Name: "p"}}},
-			Register: []health.Register{{Registration: catalog.Registration{Node: stale}}}, Deregister: []catalog.Deregister{{Node: "joined"}}}, false},
+			Register: []health.Register{{Node: stale}}, Deregister: []catalog.Deregister{{Node: "joined"}}}, false},
 		{&acl.DeletePolicy{ID: "p"}, true},
 		{&migration.Step{Action: migration.Handover, Epoch: 1, Prefix: "app/"}, false},
 		{&kv.Write{Op: kv.TxnOp{Verb: kv.VerbSet, Key: "app/a"}, TTL: time.Hour}, false}, // index 11

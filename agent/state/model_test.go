@@ -431,7 +431,7 @@ func (w *world) commandFor(r *rand.Rand) any {
 	node, id := anyOf(r, "n1 n1 n2"), anyOf(r, "a b c d")
 	switch r.IntN(20) {
 	case 0, 1, 2:
-		reg := &health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: node, Address: "10.0.0.1"}}}
+		reg := &health.Register{Node: catalog.Node{Name: node, Address: "10.0.0.1"}}
 		if r.IntN(2) == 0 {
 			reg.Service = &catalog.Service{ID: anyOf(r, "s1 s2"), Name: anyOf(r, "web db")}
 			if reg.Service.ID == "s2" && reg.Service.Name == "db" {

@@ -14,10 +14,9 @@ import (
 var somePorts = catalog.Ports{{Name: "http", Port: 80, Default: true}, {Name: "grpc", Port: 90}}
 
 func registerWithPorts(id string, ports catalog.Ports) *health.Register {
-	return &health.Register{Registration: catalog.Registration{
+	return &health.Register{
 		Node:    catalog.Node{Name: "n1", Address: "10.0.0.1"},
-		Service: &catalog.Service{Node: "n1", ID: id, Name: "web", Port: 80, Ports: ports},
-	}}
+		Service: &catalog.Service{Node: "n1", ID: id, Name: "web", Port: 80, Ports: ports}}
 }
 
 func TestEveryWriteOfPortsNeedsProtocol13(t *testing.T) {

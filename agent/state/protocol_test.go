@@ -39,7 +39,7 @@ func TestNodesDoNotShareAnID(t *testing.T) {
 	const id, first, second = "aaaaaaaa-1111-2222-3333-444444444444", "ΚΟΜΒΟΣ", "κομβος"
 	register := func(l *logged) {
 		for _, name := range []string{first, second} {
-			l.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{ID: id, Name: name, Address: "10.0.0.1"}}})
+			l.do(&health.Register{Node: catalog.Node{ID: id, Name: name, Address: "10.0.0.1"}})
 		}
 	}
 	expect := func(l *logged, nodes, withID int) {
@@ -77,7 +77,7 @@ func TestNodesDoNotShareAnID(t *testing.T) {
 func TestUpgradeRepairsNodeIDs(t *testing.T) {
 	const lower, upper = "aaaaaaaa-1111-2222-3333-444444444444", "AAAAAAAA-1111-2222-3333-444444444444"
 	register := func(name, id string) *health.Register {
-		return &health.Register{Registration: catalog.Registration{Node: catalog.Node{ID: id, Name: name, Address: "10.0.0.1"}}}
+		return &health.Register{Node: catalog.Node{ID: id, Name: name, Address: "10.0.0.1"}}
 	}
 	for name, commands := range map[string][]any{
 		"the second node is gone":       {register("κομβος", lower), &catalog.Deregister{Node: "κομβος"}},

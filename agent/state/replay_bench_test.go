@@ -80,12 +80,10 @@ func fullRegistration(i, n int) *health.Register {
 	name, node := fmt.Sprintf("filled-%d", i%(n/4)), fmt.Sprintf("node-%d", i%(n/10))
 	id := fmt.Sprintf("%s-%d", name, i)
 	return &health.Register{
-		Registration: catalog.Registration{
-			Node: catalog.Node{Name: node, Address: fmt.Sprintf("127.2.%d.%d", i%(n/10)/250, i%(n/10)%250+1)},
-			Service: &catalog.Service{
-				ID: id, Name: name, Port: 1024 + i, Tags: []string{"primary", "v1"}, Meta: map[string]string{"version": "1.2.3"},
-				Weights: catalog.Weights{Passing: 1, Warning: 1},
-			},
+		Node: catalog.Node{Name: node, Address: fmt.Sprintf("127.2.%d.%d", i%(n/10)/250, i%(n/10)%250+1)},
+		Service: &catalog.Service{
+			ID: id, Name: name, Port: 1024 + i, Tags: []string{"primary", "v1"}, Meta: map[string]string{"version": "1.2.3"},
+			Weights: catalog.Weights{Passing: 1, Warning: 1},
 		},
 		Checks: []health.Check{
 			{ID: "host", Name: "host", Status: health.Passing},

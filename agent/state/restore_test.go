@@ -64,7 +64,7 @@ func (l *logged) upload(id string, v *View) *Restore {
 }
 
 func (l *logged) lock(id string, delay time.Duration) Result {
-	l.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}}})
+	l.do(&health.Register{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}})
 	l.do(create(id, func(s *session.Session) { s.LockDelay = delay }))
 	return l.do(lockBy(id, "lock"))
 }
@@ -245,10 +245,10 @@ func TestOnlyAnUploadClearsAMismatch(t *testing.T) {
 func TestReplayRollsBackRefusedCommands(t *testing.T) {
 	l := newLogged(t, today)
 	node := func(name string) catalog.Node { return catalog.Node{Name: name, ID: "id", Address: "10.0.0.1"} }
-	l.do(&health.Register{Registration: catalog.Registration{Node: node("İzmir"), Service: &catalog.Service{ID: "db", Name: "db"}}})
+	l.do(&health.Register{Node: node("İzmir"), Service: &catalog.Service{ID: "db", Name: "db"}})
 	for i := range 3 {
 		l.do(&kv.Set{Key: fmt.Sprint(i)})
-		rename := &health.Register{Registration: catalog.Registration{Node: node("izmir")}, Checks: []health.Check{{ID: "up", ServiceID: "db"}}}
+		rename := &health.Register{Node: node("izmir"), Checks: []health.Check{{ID: "up", ServiceID: "db"}}}
 		if result := l.do(rename); !result.Refused() {
 			t.Fatalf("%+v", result)
 		}

@@ -24,8 +24,7 @@ func refused(err error) *Result {
 	if err == nil {
 		return nil
 	}
-	var ops opErrors
-	if errors.As(err, &ops) {
+	if ops, ok := errors.AsType[opErrors](err); ok {
 		return &Result{Txn: &health.Outcome{Errors: ops}}
 	}
 	var coded *mvcc.Error

@@ -46,7 +46,7 @@ func TestLateSharedCommands(t *testing.T) {
 	expiry := &shared.Expire{Node: "apps", Timers: []shared.Expiry{{Timer: shared.Timer{CheckID: "c", Since: 1}}}}
 	removal := &shared.Expire{Node: "apps", Timers: []shared.Expiry{{Timer: shared.Timer{CheckID: "c", Removal: true, Since: 2}}}}
 	report, deregister := &shared.Report{Node: "apps", CheckID: "c", Status: health.Passing}, &catalog.Deregister{Node: "apps", ServiceID: "web"}
-	own := &health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "s1", ID: "a"}, Service: &catalog.Service{ID: "web", Name: "web"}}}
+	own := &health.Register{Node: catalog.Node{Name: "s1", ID: "a"}, Service: &catalog.Service{ID: "web", Name: "web"}}
 	move := &shared.Move{From: shared.Member{ID: "a", Name: "s1"}, Register: *polled}
 	for name, c := range map[string]struct {
 		commands []any

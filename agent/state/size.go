@@ -133,8 +133,8 @@ func heapSize(v reflect.Value) int {
 			n = int(v.Type().Elem().Size()) + heapSize(v.Elem())
 		}
 	case reflect.Struct:
-		for i := range v.NumField() {
-			n += heapSize(v.Field(i))
+		for _, field := range v.Fields() {
+			n += heapSize(field)
 		}
 	case reflect.Slice:
 		elem := v.Type().Elem()

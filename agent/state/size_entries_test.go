@@ -16,8 +16,8 @@ func populate(v reflect.Value) {
 		v.Set(reflect.New(v.Type().Elem()))
 		populate(v.Elem())
 	case reflect.Struct:
-		for i := range v.NumField() {
-			populate(v.Field(i))
+		for _, field := range v.Fields() {
+			populate(field)
 		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 2, 2))

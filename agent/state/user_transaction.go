@@ -127,7 +127,7 @@ func (tx *Txn) operateNode(o *catalog.NodeOp) (*catalog.Node, error) {
 		}
 		return nil, nil
 	}
-	if err := tx.registerNode(&health.Register{Registration: catalog.Registration{Node: o.Node}}); err != nil {
+	if err := tx.registerNode(&health.Register{Node: o.Node}); err != nil {
 		return nil, err
 	}
 	return tx.Catalog().Node(o.Node.Name), nil

@@ -42,16 +42,16 @@ func (p *past) do(cmd any) *past {
 // node registers a node. The methods service and check register an instance and a check. A check
 // whose ID begins with "node" belongs to the node, and any other to the instance.
 func (p *past) node(name, address string) *past {
-	return p.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: name, Address: address}}})
+	return p.do(&health.Register{Node: catalog.Node{Name: name, Address: address}})
 }
 
 func (p *past) service(node, id, name string, port int, tags ...string) *past {
-	return p.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: node}, SkipNodeUpdate: true,
-		Service: &catalog.Service{ID: id, Name: name, Port: port, Tags: tags}}})
+	return p.do(&health.Register{Node: catalog.Node{Name: node}, SkipNodeUpdate: true,
+		Service: &catalog.Service{ID: id, Name: name, Port: port, Tags: tags}})
 }
 
 func (p *past) check(node, id, service string, status health.Status, output string) *past {
-	return p.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: node}, SkipNodeUpdate: true},
+	return p.do(&health.Register{Node: catalog.Node{Name: node}, SkipNodeUpdate: true,
 		Checks: []health.Check{{ID: id, Name: "name of " + id, ServiceID: service, Status: status, Output: output}}})
 }
 
@@ -159,10 +159,10 @@ there n2/web-1 registered 15 written 15
 			p.service("n1", "web-1", "web", 81)
 			p.service("n1", "web-1", "web", 81, "blue")
 			p.node("n1", "10.0.0.9")
-			p.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1"}, SkipNodeUpdate: true, Service: &catalog.Service{
+			p.do(&health.Register{Node: catalog.Node{Name: "n1"}, SkipNodeUpdate: true, Service: &catalog.Service{
 				ID: "web-1", Name: "web", Port: 81, Tags: []string{"blue"}, Weights: catalog.Weights{Passing: 3}, Meta: map[string]string{"b": "2", "a": "1"},
 				EnableTagOverride: true, Kind: "k", Locality: &catalog.Locality{Region: "r", Zone: "z"}, Native: true, Proxy: []byte("{}"),
-				TaggedAddresses: map[string]catalog.ServiceAddress{"wan": {Address: "198.51.100.1", Port: 8}}}}})
+				TaggedAddresses: map[string]catalog.ServiceAddress{"wan": {Address: "198.51.100.1", Port: 8}}}})
 			p.check("n1", "up", "web-1", health.Passing, "").do(&catalog.Deregister{Node: "n1", CheckID: "up"})
 		}, "web", `
 web since 0
@@ -470,11 +470,9 @@ func TestWhyWhileTheHistoryIsCut(t *testing.T) {
 func TestWhyRevealsNothingOfOtherServices(t *testing.T) {
 	register := func(name string) *health.Register {
 		return &health.Register{
-			Registration: catalog.Registration{
-				Node:    catalog.Node{Name: "n", Address: "192.0.2.1"},
-				Service: &catalog.Service{ID: "i", Node: "n", Name: name, Address: name, Meta: map[string]string{"k": name}},
-			},
-			Checks: []health.Check{{ID: "c", ServiceID: "i", Name: name, Output: name, Status: health.Status(name)}},
+			Node:    catalog.Node{Name: "n", Address: "192.0.2.1"},
+			Service: &catalog.Service{ID: "i", Node: "n", Name: name, Address: name, Meta: map[string]string{"k": name}},
+			Checks:  []health.Check{{ID: "c", ServiceID: "i", Name: name, Output: name, Status: health.Status(name)}},
 		}
 	}
 	replace := func(name string) *health.Transaction {

@@ -258,7 +258,7 @@ func mustRead(t *testing.T, body string, want []health.Entry) {
 func TestEntriesWithOneFieldChanged(t *testing.T) {
 	for _, base := range []health.Entry{
 		{Node: &catalog.Node{}, Service: &catalog.Service{}, Checks: []*health.Check{{}}},
-		variants(t, reflect.TypeOf([]health.Entry{}))[1].([]health.Entry)[0],
+		variants(t, reflect.TypeFor[[]health.Entry]())[1].([]health.Entry)[0],
 	} {
 		seen := 0
 		try := func(path string) {

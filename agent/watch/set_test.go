@@ -82,8 +82,8 @@ func TestProgram(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "out")
 	a := newAgent(5, `["it's", "$HOME"]`)
 	_, log, _ := start(t, a,
-		Definition{Query: Query{Type: Nodes}, Args: sh(`while read -r line; do echo "$line $CONSUL_INDEX"; done >> ` + out + `; echo said; exit 3`)},
-		Definition{Query: Query{Type: Services}, Args: []string{"/no/such/program"}})
+		Definition{Type: Nodes, Args: sh(`while read -r line; do echo "$line $CONSUL_INDEX"; done >> ` + out + `; echo said; exit 3`)},
+		Definition{Type: Services, Args: []string{"/no/such/program"}})
 	eventually(t, "the program wrote", "[\"it's\",\"$HOME\"] 5\n", read(out))
 	a.set(6, "[1]")
 	eventually(t, "the program wrote", "[\"it's\",\"$HOME\"] 5\n[1] 6\n", read(out))
@@ -102,7 +102,7 @@ func TestURL(t *testing.T) {
 	}))
 	defer server.Close()
 	target := &URL{URL: server.URL, Method: "PUT", Timeout: patience, TLSSkipVerify: true, Header: map[string][]string{"x-a": {"b", "c"}, "host": {"other"}}}
-	_, log, _ := start(t, newAgent(5, "[1]"), Definition{Query: Query{Type: Nodes}, HTTP: target})
+	_, log, _ := start(t, newAgent(5, "[1]"), Definition{Type: Nodes, HTTP: target})
 	if line, want := <-got, "PUT other application/json 5 [b c] [1]\n"; line != want {
 		t.Errorf("the URL was told %s, want %s", line, want)
 	}
@@ -122,7 +122,7 @@ func TestURLsAreSecrets(t *testing.T) {
 		{server.URL, "404 Not Found: Cannot POST [path]"}, {away.URL, "connection refused"},
 	} {
 		target := &URL{URL: strings.Replace(c.base, "//", "//user:hunter2@", 1) + "/services/s3cret?key=s3cret", Method: "POST", Timeout: patience}
-		_, log, stop := start(t, newAgent(5, "[1]"), Definition{Query: Query{Type: Nodes}, HTTP: target})
+		_, log, stop := start(t, newAgent(5, "[1]"), Definition{Type: Nodes, HTTP: target})
 		eventually(t, "the log says why", "true", func() string { return fmt.Sprint(strings.Contains(log.String(), c.want)) })
 		stop()
 		text := log.String()
@@ -140,13 +140,13 @@ func TestReload(t *testing.T) {
 	folder := t.TempDir()
 	path := func(name string) string { return filepath.Join(folder, name) }
 	appending := func(name string) Definition {
-		return Definition{Query: Query{Type: Nodes, Filter: name}, Args: sh("cat >> " + path(name))}
+		return Definition{Type: Nodes, Filter: name, Args: sh("cat >> " + path(name))}
 	}
 	// This handler records that it began. It then runs until the file "may" exists, or until it is
 	// terminated.
-	slow := Definition{Query: Query{Type: Services}, Args: sh(
+	slow := Definition{Type: Services, Args: sh(
 		`trap 'echo ended >> ` + path("slow") + `; exit' TERM; echo began >> ` + path("slow") + `; while ! [ -e ` + path("may") + ` ]; do sleep 0.01; done; echo done >> ` + path("slow"))}
-	event := Definition{Query: Query{Type: Event}, Args: sh("cat >> " + path("event"))}
+	event := Definition{Type: Event, Args: sh("cat >> " + path("event"))}
 	a := newAgent(5, `[{"ID":"1"}]`)
 	line := a.body + "\n"
 	s, _, stop := start(t, a, appending("kept"), appending("gone"), slow, event)
@@ -192,7 +192,7 @@ func TestFailingQueryIsReportedWhileItLasts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, faults := newAgent(1, "[]"), new(incidenttest.Faults)
 		s := NewSet(a.get, slog.New(faults))
-		s.Load([]Definition{{Query: Query{Type: "event"}, Args: sh("true")}}) // an empty list of events runs no handler
+		s.Load([]Definition{{Type: "event", Args: sh("true")}}) // an empty list of events runs no handler
 		settled := make(chan struct{})
 		close(settled)
 		go s.Run(t.Context(), settled)
@@ -231,7 +231,7 @@ func TestURLGetsTheLatestStateAfterAFailure(t *testing.T) {
 				w.WriteHeader(status)
 			}))
 			defer server.Close()
-			_, log, _ := start(t, a, Definition{Query: Query{Type: Nodes}, HTTP: &URL{URL: server.URL, Method: "POST", Timeout: patience}})
+			_, log, _ := start(t, a, Definition{Type: Nodes, HTTP: &URL{URL: server.URL, Method: "POST", Timeout: patience}})
 			eventually(t, "the receiver got", "[1]\n[1]\n[2]\n", got.String)
 			if n := strings.Count(log.String(), "level=WARN"); n != 1 {
 				t.Errorf("the log has %d warnings:\n%s", n, log)
@@ -252,7 +252,7 @@ func TestURLIsNotCalledAgain(t *testing.T) {
 				w.WriteHeader(status)
 			}))
 			defer server.Close()
-			_, log, _ := start(t, a, Definition{Query: Query{Type: kind}, HTTP: &URL{URL: server.URL, Method: "POST", Timeout: patience}})
+			_, log, _ := start(t, a, Definition{Type: kind, HTTP: &URL{URL: server.URL, Method: "POST", Timeout: patience}})
 			eventually(t, "the failure is logged", "true", func() string { return fmt.Sprint(strings.Contains(log.String(), "level=WARN")) })
 			time.Sleep(2 * firstRetry)
 			if strings.Count(got.String(), "\n") != 1 || !strings.Contains(log.String(), "will_retry=false") {

@@ -41,7 +41,7 @@ func TestBatchIsRepeatedOnlyIfItHadNoEffect(t *testing.T) {
 	for code, repeated := range map[mvcc.Code]bool{mvcc.Timeout: false, mvcc.Internal: false, mvcc.Denied: true, mvcc.DiskFull: true, mvcc.Expired: true, mvcc.RetryLater: true} {
 		withRig(t, func(r *rig) {
 			store, ctx := &batchFailingStore{rig: r, code: code}, peer.NewContext(r.Context(), &peer.Peer{Addr: &client{address: "192.0.2.1:1"}})
-			s := &server{Config: Config{Store: store, Cluster: r, Port: r, Budget: testBudget()}}
+			s := &server{Store: store, Cluster: r, Port: r, Budget: testBudget()}
 			s.writes.Send = func(token string, writes []queuedWrite) ([]writeOutcome, error) {
 				return s.sendBatch(ctx, token, writes)
 			}

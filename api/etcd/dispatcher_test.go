@@ -15,7 +15,7 @@ func TestNewWatchGetsRevisionsDispatchedBeforeIt(t *testing.T) {
 			var d dispatcher
 			next := r.table.Load().Meta(nil).Revision + 1
 			add := func(key string) *watch {
-				w := &watch{selection: selection{span: etcd.Span{Key: key}}, subscriber: &subscriber{wake: make(chan struct{}, 1)}}
+				w := &watch{span: etcd.Span{Key: key}, subscriber: &subscriber{wake: make(chan struct{}, 1)}}
 				d.add(r, w, next)
 				return w
 			}

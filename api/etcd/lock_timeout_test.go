@@ -41,7 +41,7 @@ func (u uncertainStore) Apply(_ context.Context, _ mvcc.WriteOptions, cmd any) (
 
 // lockWith calls Lock with the name "n" and the lease 1, and runs fail after each of its writes.
 func (r *rig) lockWith(ctx context.Context, fail func() error) error {
-	s := &server{running: r.Context(), Config: Config{Store: uncertainStore{r, fail}, Cluster: r, Port: r, Budget: testBudget(), MaxRequestBytes: 1000}}
+	s := &server{running: r.Context(), Store: uncertainStore{r, fail}, Cluster: r, Port: r, Budget: testBudget(), MaxRequestBytes: 1000}
 	s.writes.Send = func(token string, writes []queuedWrite) ([]writeOutcome, error) {
 		return s.sendBatch(ctx, token, writes)
 	}
@@ -134,7 +134,7 @@ func (l laggingStore) Table(ctx context.Context, mode mvcc.Mode, w *mvcc.Watch) 
 func TestLockIsConfirmedByAQuorum(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.write(put("n/own", 0))
-		s, lost := &server{running: r.Context(), Config: Config{Store: laggingStore{uncertainStore{rig: r}}, Cluster: r, Port: r, Budget: testBudget()}}, errors.New("lost")
+		s, lost := &server{running: r.Context(), Store: laggingStore{uncertainStore{rig: r}}, Cluster: r, Port: r, Budget: testBudget()}, errors.New("lost")
 		if _, _, err := s.awaitTurn(r.Context(), "n", &etcd.Version{Key: "n/own", CreateRevision: 2}, lost); err != lost {
 			t.Errorf("got %v for a key that has expired", err)
 		}
@@ -146,7 +146,7 @@ func TestLockIsConfirmedAfterAWait(t *testing.T) {
 		r.write(put("n/holder", 0))
 		r.write(put("n/own", 0))
 		time.AfterFunc(time.Second, func() { r.write(deleteKey("n/holder")) })
-		s, lost := &server{running: r.Context(), Config: Config{Store: laggingStore{uncertainStore{rig: r}}, Cluster: r, Port: r, Budget: testBudget()}}, errors.New("lost")
+		s, lost := &server{running: r.Context(), Store: laggingStore{uncertainStore{rig: r}}, Cluster: r, Port: r, Budget: testBudget()}, errors.New("lost")
 		if _, waited, err := s.awaitTurn(r.Context(), "n", &etcd.Version{Key: "n/own", CreateRevision: 3}, lost); !waited || err != lost {
 			t.Errorf("got %v for a key that has expired; waited: %v", err, waited)
 		}
@@ -167,7 +167,7 @@ func (e electingStore) Table(context.Context, mvcc.Mode, *mvcc.Watch) (*etcd.Tab
 func TestLockConfirmationOutlastsAnElection(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.write(put("n/own", 0))
-		s := &server{running: r.Context(), Config: Config{Store: electingStore{r, failWith(mvcc.NoLeader, mvcc.NotReady)}, Cluster: r, Port: r, Budget: testBudget()}}
+		s := &server{running: r.Context(), Store: electingStore{r, failWith(mvcc.NoLeader, mvcc.NotReady)}, Cluster: r, Port: r, Budget: testBudget()}
 		if _, _, err := s.awaitTurn(r.Context(), "n", &etcd.Version{Key: "n/own", CreateRevision: 2}, errSessionExpired); err != nil {
 			r.t.Error(err)
 		}

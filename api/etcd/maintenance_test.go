@@ -20,7 +20,7 @@ func (securedCluster) Members() []Member {
 }
 
 func TestRelayedPlaintextClientGetsUsableMemberURLs(t *testing.T) {
-	s := &server{Config: Config{Cluster: securedCluster{}}}
+	s := &server{Cluster: securedCluster{}}
 	for want, from := range map[string]*client{"[http://127.0.0.1:2379]": {}, "[https://192.0.2.1:2379]": {tls: new(tls.ConnectionState)}} {
 		ctx := metadata.NewIncomingContext(peer.NewContext(t.Context(), &peer.Peer{Addr: from}), metadata.Pairs(":authority", "127.0.0.1:2379"))
 		list, err := s.MemberList(ctx, &pb.MemberListRequest{})

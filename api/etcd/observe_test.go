@@ -31,7 +31,7 @@ func (o observer) SendMsg(m any) error {
 func TestSlowObserverGetsEachValueOfALeader(t *testing.T) {
 	withRig(t, func(r *rig) {
 		set := func(key, value string) { r.write(etcd.Op{Put: &etcd.Put{Key: key, Value: []byte(value)}}) }
-		s, o := &server{running: r.Context(), Config: Config{Store: r, Cluster: r, Port: r, Budget: testBudget()}}, observer{r, make(chan string)}
+		s, o := &server{running: r.Context(), Store: r, Cluster: r, Port: r, Budget: testBudget()}, observer{r, make(chan string)}
 		set("n/1", "a")
 		go func() { _ = s.observe(o) }() // ends with the test
 		synctest.Wait()

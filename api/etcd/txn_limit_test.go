@@ -12,7 +12,7 @@ import (
 )
 
 func TestOperationsAreCountedBeforeDecoding(t *testing.T) {
-	s := &server{Config: Config{MaxTxnOps: 128}}
+	s := &server{MaxTxnOps: 128}
 	comparisons := func(n int) []byte { return bytes.Repeat([]byte("\x0a\x00"), n) }
 	nested := func(levels int, txn []byte) []byte {
 		for range levels {

@@ -189,11 +189,9 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest, t *etcd.Table) {
 	began, meta := time.Now(), t.Meta(nil)
 	w := &watch{
 		id: r.WatchId, start: r.StartRevision, from: cmp.Or(r.StartRevision, meta.Revision+1),
-		selection: selection{
-			span: etcd.Span{Key: cmp.Or(string(r.Key), "\x00"), End: string(r.RangeEnd)}, floor: meta.Floor, previous: r.PrevKv,
-			noPut:    slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
-			noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
-		},
+		span: etcd.Span{Key: cmp.Or(string(r.Key), "\x00"), End: string(r.RangeEnd)}, floor: meta.Floor, previous: r.PrevKv,
+		noPut:    slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
+		noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
 		fragment: r.Fragment, progress: r.ProgressNotify, subscriber: &ws.subscriber,
 	}
 	err := ws.admit(w)

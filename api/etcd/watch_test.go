@@ -51,9 +51,8 @@ func withRig(t *testing.T, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{t: t, requests: make(chan *pb.WatchRequest, 100), responses: make(chan *pb.WatchResponse), done: make(chan error, 1)}
 		r.table.Store(etcd.NewTable())
-		s := &server{Config: Config{
-			Store: r, Cluster: r, Port: r, Budget: testBudget(), MaxRequestBytes: 1000, ProgressNotifyInterval: 5 * time.Second,
-		}}
+		s := &server{
+			Store: r, Cluster: r, Port: r, Budget: testBudget(), MaxRequestBytes: 1000, ProgressNotifyInterval: 5 * time.Second}
 		go func() { r.done <- s.Watch(r) }()
 		defer close(r.requests)
 		test(r)

@@ -76,7 +76,7 @@ func backlogged(t *testing.T) (net.Conn, *sessionStore, context.Context) {
 	// Leave the events to the reply to a ping. A separate sender would make the connection wait for
 	// a mutex, and the fake clock does not advance during such a wait.
 	c.watcher.scheduled = true
-	n := &notification{Event: znode.Event{Type: znode.DataChanged, Path: strings.Repeat("/x", 512)}}
+	n := &notification{Type: znode.DataChanged, Path: strings.Repeat("/x", 512)}
 	for range 2 << 10 {
 		c.notify(n)
 	}

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -53,9 +54,7 @@ func (i *issuer) method(tb testing.TB, name string) *acl.SetAuthMethod {
 func (i *issuer) proof(tb testing.TB, claims jwt.MapClaims) acl.Secret {
 	tb.Helper()
 	all := jwt.MapClaims{"exp": 60}
-	for name, value := range claims {
-		all[name] = value
-	}
+	maps.Copy(all, claims)
 	token, err := jwt.NewWithClaims(jwt.SigningMethodES256, all).SignedString(i.key)
 	if err != nil {
 		tb.Fatal(err)

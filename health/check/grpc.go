@@ -110,8 +110,8 @@ func (c lenientTLS) ClientHandshake(ctx context.Context, authority string, conn 
 		conn.Close()
 		return nil, nil, err
 	}
-	info := credentials.TLSInfo{State: secure.ConnectionState()}
-	info.SecurityLevel = credentials.PrivacyAndIntegrity
+	info := credentials.TLSInfo{State: secure.ConnectionState(),
+		SecurityLevel: credentials.PrivacyAndIntegrity}
 	return secure, info, nil
 }
 

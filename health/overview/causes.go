@@ -241,7 +241,7 @@ func (all *causes) add(src *Source, s *Service, e *health.Entry) {
 func (all *causes) of(key causeKey) *cause {
 	c := all.byKey[key]
 	if c == nil {
-		c = &cause{Cause: Cause{Kind: key.kind, Severity: key.severity}, nodes: map[string]bool{}, affected: map[*Service]int{}, unknownStatus: key.unknownStatus}
+		c = &cause{Kind: key.kind, Severity: key.severity, nodes: map[string]bool{}, affected: map[*Service]int{}, unknownStatus: key.unknownStatus}
 		if key.service != nil {
 			c.Service = key.service.Name
 		}

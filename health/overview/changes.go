@@ -2,6 +2,7 @@ package overview
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -56,8 +57,8 @@ func newChanges(src Source, limit int) *changes {
 
 // add records the events of one step of the history. The caller must pass the steps newest first.
 func (all *changes) add(s Step) {
-	for i := len(s.Changes) - 1; i >= 0; i-- {
-		c := s.Changes[i]
+	for _, c := range slices.Backward(s.Changes) {
+
 		if old, now, ok := rows[*health.Check](c); ok {
 			all.check(s, old, now)
 		} else if old, now, ok := rows[*catalog.Service](c); ok {

@@ -22,7 +22,7 @@ type world struct {
 type edit func(*catalog.Txn, *health.Txn)
 
 func after(edits ...edit) *world {
-	w := &world{Step: Step{Catalog: catalog.NewTable(), Health: health.NewTable()}}
+	w := &world{Catalog: catalog.NewTable(), Health: health.NewTable()}
 	for i, do := range edits {
 		j := &mvcc.Journal{Encode: func(dst []byte, row any) []byte { return fmt.Appendf(dst, "%v", row) }}
 		c, h := w.Catalog.Txn(j, uint64(i+1)), w.Health.Txn(j, uint64(i+1))

@@ -117,7 +117,7 @@ func newMatching(instance string, before []FormerCheck, after []*check.Definitio
 	}
 	for _, d := range after {
 		if n, isDefault := position(instance, d.ID); isDefault {
-			m.after = append(m.after, &candidate{FormerCheck: FormerCheck{ID: d.ID, Identity: IdentityOf(d)}, position: n})
+			m.after = append(m.after, &candidate{ID: d.ID, Identity: IdentityOf(d), position: n})
 		}
 	}
 	byPosition := func(a, b *candidate) int { return cmp.Or(cmp.Compare(a.position, b.position), cmp.Compare(a.ID, b.ID)) }

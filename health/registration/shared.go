@@ -1,7 +1,6 @@
 package registration
 
 import (
-	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/health/shared"
 )
@@ -13,12 +12,10 @@ func Stored(d *check.Definition) *shared.Definition {
 		return nil
 	}
 	s := &shared.Definition{
-		Definition: health.Definition{
-			HTTP: d.HTTP, Method: d.Method, Header: d.Header, Body: d.Body, DisableRedirects: d.DisableRedirects,
-			TCP: d.TCP, TCPUseTLS: d.TCPUseTLS, UDP: d.UDP, GRPC: d.GRPC, GRPCUseTLS: d.GRPCUseTLS,
-			H2PING: d.H2PING, H2PingUseTLS: d.H2PingUseTLS, TLSServerName: d.TLSServerName, TLSSkipVerify: d.TLSSkipVerify,
-			TTL: max(d.TTL, 0), Interval: d.Interval, Timeout: d.Timeout, OutputMaxSize: d.OutputMaxSize,
-		},
+		HTTP: d.HTTP, Method: d.Method, Header: d.Header, Body: d.Body, DisableRedirects: d.DisableRedirects,
+		TCP: d.TCP, TCPUseTLS: d.TCPUseTLS, UDP: d.UDP, GRPC: d.GRPC, GRPCUseTLS: d.GRPCUseTLS,
+		H2PING: d.H2PING, H2PingUseTLS: d.H2PingUseTLS, TLSServerName: d.TLSServerName, TLSSkipVerify: d.TLSSkipVerify,
+		TTL: max(d.TTL, 0), Interval: d.Interval, Timeout: d.Timeout, OutputMaxSize: d.OutputMaxSize,
 		SuccessBeforePassing: d.SuccessBeforePassing, FailuresBeforeWarning: d.FailuresBeforeWarning, FailuresBeforeCritical: d.FailuresBeforeCritical,
 		ExpectBody: d.ExpectBody,
 	}

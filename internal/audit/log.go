@@ -187,7 +187,7 @@ func (l *Log) flush(spare []byte) []byte {
 	l.queue = spare[:0]
 	l.mu.Unlock()
 	if gap > 0 {
-		notice := line{Time: time.Now(), Record: Record{Agent: l.config.Agent, Protocol: "audit", Operation: "write", Result: Failed}, Lost: gap}.appendTo(nil)
+		notice := line{Time: time.Now(), Agent: l.config.Agent, Protocol: "audit", Operation: "write", Result: Failed, Lost: gap}.appendTo(nil)
 		if n, _ := l.config.File.Write(notice); n == len(notice) { // ignore the error; l.cause already holds one
 			l.mu.Lock()
 			l.reported += gap

@@ -295,8 +295,7 @@ func isObjectList(shape reflect.Type) bool {
 // expressions is the value of its "filter" tag or, without that tag, its Go name. The tag "-" hides
 // the field.
 func fieldNamed(shape reflect.Type, name string) (reflect.StructField, bool) {
-	for i := range shape.NumField() {
-		field := shape.Field(i)
+	for field := range shape.Fields() {
 		called := field.Tag.Get("filter")
 		if called == "" {
 			called = field.Name

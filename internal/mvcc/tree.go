@@ -136,7 +136,7 @@ type edit struct {
 }
 
 func (t *tree) edit() *edit {
-	return &edit{tree: tree{root: t.root, size: t.size, version: t.version + 1, missing: t.missing}}
+	return &edit{root: t.root, size: t.size, version: t.version + 1, missing: t.missing}
 }
 
 // own returns a version of n that the edit may modify: n itself if this edit created it, and

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -20,9 +21,7 @@ func TestTreeAgainstMap(t *testing.T) {
 	var kept []version
 	for step := range 3000 {
 		e, next := now.edit(), map[string]int{}
-		for k, v := range model {
-			next[k] = v
-		}
+		maps.Copy(next, model)
 		for range 1 + random.IntN(6) {
 			key := randomKey(random)
 			want, exists := next[key]

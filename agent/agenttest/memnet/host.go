@@ -159,8 +159,8 @@ func (h *Host) handshake(ctx context.Context, to netip.AddrPort) error {
 // connect creates a stream and returns this host's end.
 func (h *Host) connect(peer *Host, to netip.AddrPort) *Conn {
 	from := h.address(0)
-	near := &Conn{inbox: inbox{host: h}, local: from, remote: to, dialed: true}
-	near.peer = &Conn{inbox: inbox{host: peer}, local: to, remote: from, peer: near}
+	near := &Conn{host: h, local: from, remote: to, dialed: true}
+	near.peer = &Conn{host: peer, local: to, remote: from, peer: near}
 	h.network.conns = append(h.network.conns, near, near.peer)
 	return near
 }

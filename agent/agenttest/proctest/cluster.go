@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -47,18 +48,19 @@ func NewCluster(t testing.TB, servers, clients int, hcl string) *Cluster {
 
 // settings returns the configuration that makes an agent join the cluster.
 func (c *Cluster) settings(a *Agent) string {
-	text := "retry_interval = \"200ms\"\nautopilot { server_stabilization_time = \"500ms\" }\nretry_join = ["
+	var text strings.Builder
+	text.WriteString("retry_interval = \"200ms\"\nautopilot { server_stabilization_time = \"500ms\" }\nretry_join = [")
 	for _, address := range c.Join {
-		text += fmt.Sprintf("%q, ", address)
+		text.WriteString(fmt.Sprintf("%q, ", address))
 	}
-	text += "]\n"
+	text.WriteString("]\n")
 	if a.Server {
-		text += fmt.Sprintf("bootstrap_expect = %d\n", len(c.Servers))
+		text.WriteString(fmt.Sprintf("bootstrap_expect = %d\n", len(c.Servers)))
 	}
 	if c.RaftMultiplier != 0 {
-		text += fmt.Sprintf("performance { raft_multiplier = %d }\n", c.RaftMultiplier)
+		text.WriteString(fmt.Sprintf("performance { raft_multiplier = %d }\n", c.RaftMultiplier))
 	}
-	return text + c.HCL
+	return text.String() + c.HCL
 }
 
 // Start starts all agents and waits until the cluster is healthy.

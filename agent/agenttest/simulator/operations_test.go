@@ -102,7 +102,7 @@ func (s *site) newHost(machine *server) *appHost {
 			o.lastPort++
 			o.apps = append(o.apps, &app{
 				id: source + "-" + kind, kind: kind, fromFile: source == "file", silent: o.rand.IntN(2) == 0,
-				attributes: attributes{port: o.lastPort, weight: 5, tag: "replica"},
+				port: o.lastPort, weight: 5, tag: "replica",
 				checks:     o.randomChecks(),
 				thresholds: pick(o.rand, "", "", `, "failures_before_critical": 3`, `, "failures_before_warning": 1, "failures_before_critical": 3`, `, "success_before_passing": 2`),
 			})

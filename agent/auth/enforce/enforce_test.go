@@ -35,17 +35,15 @@ type server struct {
 // "closed". Each node has an instance of the services "web" and "db".
 func newServer(t testing.TB) *server {
 	s := &server{Machine: state.NewMachine(), t: t, now: time.Unix(1_700_000_000, 0)}
-	s.Enforcer = New(Config{Scope: acl.Scope{Datacenter: "dc1"}, Caches: cachetest.Pool(), Now: func() time.Time { return s.now }})
+	s.Enforcer = New(Config{Datacenter: "dc1", Caches: cachetest.Pool(), Now: func() time.Time { return s.now }})
 	management := acl.ManagementToken(id(0), "root", "", 0)
 	s.apply(acl.NewInstall(0, &management))
 	for i, node := range []string{"open", "closed"} {
 		for _, service := range []string{"web", "db"} {
 			s.apply(&health.Register{
-				Registration: catalog.Registration{
-					Node:    catalog.Node{Name: node, ID: id(100 + i), Address: fmt.Sprintf("10.0.0.%d", i+1)},
-					Service: &catalog.Service{ID: service + "-1", Name: service, Tags: []string{}},
-				},
-				Checks: []health.Check{{ID: "of-" + service, ServiceID: service + "-1", Status: health.Passing}, {ID: "of-node", Status: health.Passing}},
+				Node:    catalog.Node{Name: node, ID: id(100 + i), Address: fmt.Sprintf("10.0.0.%d", i+1)},
+				Service: &catalog.Service{ID: service + "-1", Name: service, Tags: []string{}},
+				Checks:  []health.Check{{ID: "of-" + service, ServiceID: service + "-1", Status: health.Passing}, {ID: "of-node", Status: health.Passing}},
 			})
 		}
 	}
@@ -173,12 +171,12 @@ func TestRead(t *testing.T) {
 		{&acl.TokenQuery{Secret: "some"}, `"Name":"some"`, ""},
 	} {
 		got := s.read("some", c.q)
-		for _, word := range strings.Fields(strings.ReplaceAll(c.sees, "lacks permission", "")) {
+		for word := range strings.FieldsSeq(strings.ReplaceAll(c.sees, "lacks permission", "")) {
 			if !strings.Contains(got, word) {
 				t.Errorf("%T%+v: %s, want %q in it", c.q, c.q, got, word)
 			}
 		}
-		for _, word := range strings.Fields(c.hides) {
+		for word := range strings.FieldsSeq(c.hides) {
 			if strings.Contains(got, word) {
 				t.Errorf("%T%+v: %s, want no %q in it", c.q, c.q, got, word)
 			}
@@ -244,7 +242,7 @@ func TestWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	register := func(node catalog.Node, service *catalog.Service, checks ...health.Check) any {
-		return &health.Register{Registration: catalog.Registration{Node: node, Service: service}, Checks: checks}
+		return &health.Register{Node: node, Service: service, Checks: checks}
 	}
 	open, mine := catalog.Node{Name: "open", ID: id(100), Address: "10.0.0.1"}, catalog.Node{Name: "mine", Address: "10.0.0.9"}
 	moved := open
@@ -348,12 +346,12 @@ func TestTransactions(t *testing.T) {
 			text, _ := json.Marshal(r.Txn)
 			got = string(text)
 		}
-		for _, word := range strings.Fields(c.sees) {
+		for word := range strings.FieldsSeq(c.sees) {
 			if !strings.Contains(got, word) {
 				t.Errorf("%s: %s, want %q in it", c.name, got, word)
 			}
 		}
-		for _, word := range strings.Fields(c.hides) {
+		for word := range strings.FieldsSeq(c.hides) {
 			if strings.Contains(got, word) {
 				t.Errorf("%s: %s, want no %q in it", c.name, got, word)
 			}

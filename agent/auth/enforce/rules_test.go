@@ -67,9 +67,8 @@ func TestVisibility(t *testing.T) {
 	}})
 	before := s.index
 	for _, node := range []string{"open", "closed"} {
-		s.apply(&health.Register{Registration: catalog.Registration{
-			Node: catalog.Node{Name: node}, SkipNodeUpdate: true, Service: &catalog.Service{ID: "db-1", Name: "db", Tags: []string{"tag-" + node}},
-		}})
+		s.apply(&health.Register{
+			Node: catalog.Node{Name: node}, SkipNodeUpdate: true, Service: &catalog.Service{ID: "db-1", Name: "db", Tags: []string{"tag-" + node}}})
 	}
 	services := []health.Watched{{Kind: health.WatchServices}}
 	txn := func(o health.TxnOp) any { return &health.Transaction{Ops: []health.TxnOp{o}} }

@@ -17,7 +17,7 @@ func TestSharedCommandsNeedTheService(t *testing.T) {
 	web := shared.Register{Node: "apps", ServiceID: "w", Service: &catalog.Service{Name: "web"}, Checks: []shared.NewCheck{{Row: health.Check{ID: "c"}}}}
 	s.apply(&web)
 	s.apply(&shared.Join{Node: "apps", Member: shared.Member{ID: "id", Name: "s1"}})
-	s.apply(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "s1", Address: "192.0.2.1"}, Service: &catalog.Service{ID: "own", Name: "web"}}})
+	s.apply(&health.Register{Node: catalog.Node{Name: "s1", Address: "192.0.2.1"}, Service: &catalog.Service{ID: "own", Name: "web"}})
 	for _, cmd := range []any{
 		&shared.Register{Node: "apps", ServiceID: "own", Service: &catalog.Service{Name: "db"}},
 		&shared.Register{Node: "apps", ServiceID: "new", Service: web.Service},

@@ -281,7 +281,7 @@ func (s *server) propose(ctx context.Context, servers []string, answers map[stri
 			return fmt.Errorf("not all servers have accepted the initial configuration yet: %w", err)
 		}
 	}
-	return s.install(ctx, servers, promise{Floor: next, proposal: proposal{Ballot: next, Servers: servers}})
+	return s.install(ctx, servers, promise{Floor: next, Ballot: next, Servers: servers})
 }
 
 // findDeadProposals returns the other proposals that the servers have accepted before, after

@@ -535,7 +535,7 @@ func TestHowLongBootstrapModeLooks(t *testing.T) {
 			members = append(members, gossip.Member{ID: "other"})
 		}
 		b := &Bootstrapper{
-			Config: Config{ID: "self", Pool: members, KnewMembers: c.remembers},
+			ID: "self", Pool: members, KnewMembers: c.remembers,
 			server: &server{woken: make(chan struct{}, 1)}, searched: make(chan struct{}),
 		}
 		if !c.pending {
@@ -660,7 +660,7 @@ func TestServersWithoutANumber(t *testing.T) {
 				s := w.servers[id]
 				if s.expects, s.sees = c.expects[i], ids; c.promised {
 					first := ballot{1, "s0"}
-					s.promise, _ = json.Marshal(promise{Floor: first, proposal: proposal{First: first, Ballot: first, Servers: ids}})
+					s.promise, _ = json.Marshal(promise{Floor: first, First: first, Ballot: first, Servers: ids})
 					s.sees, s.dead = ids[1:], i == 0
 				}
 			}

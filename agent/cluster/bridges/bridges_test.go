@@ -180,7 +180,7 @@ func TestFollowsEtcd(t *testing.T) {
 
 		s.must(&catalog.Deregister{Node: "bridge-b"})
 		s.expect("a-b:2")
-		s.must(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "bridge-b"}, SkipNodeUpdate: true, Service: &catalog.Service{Name: "foreign"}}})
+		s.must(&health.Register{Node: catalog.Node{Name: "bridge-b"}, SkipNodeUpdate: true, Service: &catalog.Service{Name: "foreign"}})
 		s.expect("a-b:2")
 		s.must(&bridge.Set{Definition: bridge.Definition{Name: "b", Format: bridge.GRPC}})
 		s.expect("s-a-b:2 sibling-a:9")
@@ -203,7 +203,7 @@ func TestFollowsZooKeeper(t *testing.T) {
 			}
 			s.must(&znode.Write{Batches: []znode.Batch{{Session: session, Caller: znode.Caller{Management: true}, Requests: []znode.Request{{op}}}}})
 		}
-		private := znode.ACL{{Perms: znode.PermAll, Identity: znode.Identity{Scheme: "digest", ID: "a:b"}}}
+		private := znode.ACL{{Perms: znode.PermAll, Scheme: "digest", ID: "a:b"}}
 		s.must(&znode.Connect{})
 		s.expect("")
 		write(znode.Create, "/s", 0, nil)
@@ -239,7 +239,7 @@ func TestPrivateZnodes(t *testing.T) {
 				op := znode.Op{Verb: verb, Path: path, ACL: znode.ACL{grant}, Version: -1, Data: []byte(curator(fmt.Sprint(`"port":`, port)))}
 				s.must(&znode.Write{Batches: []znode.Batch{{Session: znode.SessionRef{ID: 1, Epoch: 1}, Caller: znode.Caller{Management: true}, Requests: []znode.Request{{op}}}}})
 			}
-			readable, foreign := znode.Grant{Perms: znode.PermRead, Identity: own}, znode.Grant{Perms: znode.PermAll, Identity: znode.Identity{Scheme: "digest", ID: "a:b"}}
+			readable, foreign := znode.Grant{Perms: znode.PermRead, Identity: own}, znode.Grant{Perms: znode.PermAll, Scheme: "digest", ID: "a:b"}
 			write(znode.Create, "/s", 0, readable)
 			write(znode.Create, "/s/web", 0, readable)
 			write(znode.Create, "/s/web/1", 1, readable)
@@ -326,7 +326,7 @@ func TestLeavesAnotherNodeAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(t, bridge.GRPC)
 		s.lead()
-		s.must(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "bridge-b", Address: "h"}, Service: &catalog.Service{Name: "own"}}})
+		s.must(&health.Register{Node: catalog.Node{Name: "bridge-b", Address: "h"}, Service: &catalog.Service{Name: "own"}})
 		s.expect("own:0", "is taken")
 		s.must(&bridge.Delete{Name: "b"})
 		if _, err := s.apply(&bridge.Set{Definition: bridge.Definition{Name: "b", Format: bridge.GRPC}}); err == nil {

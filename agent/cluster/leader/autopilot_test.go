@@ -399,7 +399,7 @@ func TestTheVoteOfALostIDIsNotWaitedFor(t *testing.T) {
 		"it was a member before this server led": func(_ *world, p *Autopilot) { p.Meet("lost") },
 		"the catalog has it by that name": func(w *world, _ *Autopilot) {
 			node := catalog.Node{ID: "lost", Name: "s3", Address: "192.0.2.3"}
-			r := &health.Register{Registration: catalog.Registration{Node: node}, Checks: []health.Check{liveness("s3", health.Passing, health.SerfAlive)}}
+			r := &health.Register{Node: node, Checks: []health.Check{liveness("s3", health.Passing, health.SerfAlive)}}
 			w.do(&catalog.Deregister{Node: "s3"})
 			w.do(r)
 		},

@@ -15,7 +15,7 @@ func TestCoordinatesAreWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		for _, name := range []string{"n1", "n2", "n3"} {
-			w.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: name, Address: "10.0.0.1"}}})
+			w.do(&health.Register{Node: catalog.Node{Name: name, Address: "10.0.0.1"}})
 		}
 		var mu sync.Mutex // guards found
 		found := map[string]float64{}
@@ -60,7 +60,7 @@ func TestCoordinatesAreWritten(t *testing.T) {
 func TestCoordinateOfOnlyNodeIsStoredOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}}})
+		w.do(&health.Register{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}})
 		d := w.deps()
 		w.coordinates = func() []catalog.Coordinate { return []catalog.Coordinate{{Node: "n1", Error: 1.5}} }
 		go d.writeCoordinates(t.Context())

@@ -106,18 +106,18 @@ func TestLeaderRepairsWhatSomebodyChanged(t *testing.T) {
 		{"its address is wrong", func(w *world) any {
 			n := w.self
 			n.Address = "192.0.2.99"
-			return register(&health.Register{Registration: catalog.Registration{Node: n}})
+			return register(&health.Register{Node: n})
 		}},
 		{"its metadata is wrong", func(w *world) any {
 			n := w.self
 			n.Meta = nil
-			return register(&health.Register{Registration: catalog.Registration{Node: n}})
+			return register(&health.Register{Node: n})
 		}},
 		{"its service is wrong", func(w *world) any {
-			return register(&health.Register{Registration: catalog.Registration{Node: w.self, Service: &catalog.Service{ID: "consul", Name: "consul", Port: 1}}})
+			return register(&health.Register{Node: w.self, Service: &catalog.Service{ID: "consul", Name: "consul", Port: 1}})
 		}},
 		{"its liveness is wrong", func(w *world) any {
-			return register(&health.Register{Registration: catalog.Registration{Node: w.self}, Checks: []health.Check{liveness("s1", health.Critical, "no")}})
+			return register(&health.Register{Node: w.self, Checks: []health.Check{liveness("s1", health.Critical, "no")}})
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -175,7 +175,7 @@ func TestMembersComeAndGo(t *testing.T) {
 		// The leader must not overwrite what the member's own agent has written to its node.
 		own := *c1.Node
 		own.Meta = map[string]string{"own": "1"}
-		r := &health.Register{Registration: catalog.Registration{Node: own, Service: &catalog.Service{ID: "web", Name: "web"}}}
+		r := &health.Register{Node: own, Service: &catalog.Service{ID: "web", Name: "web"}}
 		if err := r.Normalize(); err != nil {
 			t.Fatal(err)
 		}
@@ -291,8 +291,8 @@ func TestExternalNodesAreLeftAlone(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		w.took()
 		r := &health.Register{
-			Registration: catalog.Registration{Node: catalog.Node{Name: "external", Address: "203.0.113.1"}, Service: &catalog.Service{ID: "db", Name: "db"}},
-			Checks:       []health.Check{{ID: "own", Name: "own", Status: health.Critical}},
+			Node: catalog.Node{Name: "external", Address: "203.0.113.1"}, Service: &catalog.Service{ID: "db", Name: "db"},
+			Checks: []health.Check{{ID: "own", Name: "own", Status: health.Critical}},
 		}
 		if err := r.Normalize(); err != nil {
 			t.Fatal(err)
@@ -371,8 +371,8 @@ func TestDeletionsAreForgottenAfterTheirTime(t *testing.T) {
 func TestNodesOfMembersNotYetSeenAreKept(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		r := &health.Register{
-			Registration: catalog.Registration{Node: catalog.Node{Name: "c9", Address: "192.0.2.9"}},
-			Checks:       []health.Check{liveness("c9", health.Passing, health.SerfAlive)},
+			Node:   catalog.Node{Name: "c9", Address: "192.0.2.9"},
+			Checks: []health.Check{liveness("c9", health.Passing, health.SerfAlive)},
 		}
 		if err := r.Normalize(); err != nil {
 			t.Fatal(err)
@@ -510,7 +510,7 @@ func TestLeaderKeepsANodeThatItsAgentHasJustWritten(t *testing.T) {
 	own := catalog.Node{ID: s2.ID, Name: s2.Name, Address: s2.Addr.String(), Meta: map[string]string{"rack": "r2"}}
 	d := w.deps()
 	w.propose = func(ctx context.Context, cmd any) error {
-		w.do(&health.Register{Registration: catalog.Registration{Node: own}})
+		w.do(&health.Register{Node: own})
 		return w.apply(ctx, cmd)
 	}
 	if err := d.memberAlive(t.Context(), &s2); err != nil {

@@ -111,7 +111,7 @@ func (d *Deps) settleAddress(ctx context.Context, m *gossip.Member, n *catalog.N
 		// may only be stalled at its new address.
 		return nil
 	}
-	r := &health.Register{Registration: catalog.Registration{Node: d.nodeOf(m)}}
+	r := &health.Register{Node: d.nodeOf(m)}
 	if err := r.Normalize(); err != nil {
 		return err
 	}

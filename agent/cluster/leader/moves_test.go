@@ -51,7 +51,7 @@ func (s *moveScene) createSession(digit string) {
 // sync writes c1's node at newAddress, as its agent does.
 func (s *moveScene) sync(meta map[string]string) {
 	id := member("c1", gossip.RoleClient, gossip.Alive).ID
-	s.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{ID: id, Name: "c1", Address: newAddress, Meta: meta}}})
+	s.do(&health.Register{Node: catalog.Node{ID: id, Name: "c1", Address: newAddress, Meta: meta}})
 }
 
 // report sets c1's gossip entry and the result of the pings, and lets the leader act on them.
@@ -185,7 +185,7 @@ func TestLeaderReplacesAHostNameWithTheAddressFromGossip(t *testing.T) {
 		s := newMoveScene(t)
 		node := *s.node("c1").Node
 		node.Address = "c1.example.com"
-		s.do(&health.Register{Registration: catalog.Registration{Node: node}})
+		s.do(&health.Register{Node: node})
 		s.report(gossip.Alive, formerAddress, gossip.AtOtherAddress)
 		s.expect(t, formerAddress, health.Passing, "a")
 	})
@@ -215,7 +215,7 @@ func TestNewLeaderKeepsTheSessionsOfAnUnmovedAgent(t *testing.T) {
 		s := newMoveScene(t)
 		node := *s.node("c1").Node
 		node.Meta = map[string]string{"rack": "7"}
-		s.do(&health.Register{Registration: catalog.Registration{Node: node}})
+		s.do(&health.Register{Node: node})
 		go func() { _ = Run(t.Context(), s.deps()) }()
 		synctest.Wait()
 		s.expect(t, formerAddress, health.Passing, "a")

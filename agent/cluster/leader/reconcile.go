@@ -242,8 +242,8 @@ func (d *Deps) memberFailed(ctx context.Context, m *gossip.Member) error {
 // service unless that is nil. It proposes nothing if the catalog already has all of them.
 func (d *Deps) write(ctx context.Context, m *gossip.Member, service *catalog.Service, alive health.Check) error {
 	r := &health.Register{
-		Registration: catalog.Registration{Node: d.nodeOf(m), Service: service},
-		Checks:       []health.Check{alive},
+		Node: d.nodeOf(m), Service: service,
+		Checks: []health.Check{alive},
 	}
 	if err := r.Normalize(); err != nil {
 		return err

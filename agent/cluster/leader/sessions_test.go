@@ -25,7 +25,7 @@ type expiring struct {
 // "ever" without a TTL.
 func newExpiring(t *testing.T) *expiring {
 	e := &expiring{world: newWorld(t)}
-	e.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}}})
+	e.do(&health.Register{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}})
 	for id, ttl := range map[string]string{"short": "10s", "long": "1h", "ever": ""} {
 		e.do(&session.Create{Session: session.Session{ID: id, Node: "n1", Behavior: session.Release, TTL: ttl}})
 	}

@@ -23,7 +23,7 @@ func TestBelongs(t *testing.T) {
 		{"one of another that had to do with ours", "1", ours, ServerStats{Cluster: "2", Peers: 2, ServerStats: logged, Voters: []string{"a", "x"}}, "cluster 2"},
 		{"one of another that says no more than that", "1", ours, ServerStats{Cluster: "2"}, "cluster 2"},
 		{"one that came back, and was removed meanwhile", "1", ours, ServerStats{Peers: 2, ServerStats: logged, Voters: []string{"a", "x"}}, ""},
-		{"one that has just begun alone", "1", ours, ServerStats{Peers: 1, ServerStats: leader.ServerStats{LastIndex: 1}, Voters: []string{"x"}}, "another cluster, which has no leader (servers: x)"},
+		{"one that has just begun alone", "1", ours, ServerStats{Peers: 1, LastIndex: 1, Voters: []string{"x"}}, "another cluster, which has no leader (servers: x)"},
 		{"one that has begun, by the name of ours", "1", []string{"x"}, ServerStats{Peers: 1, ServerStats: logged, Voters: []string{"x"}}, "another cluster, which has no leader (servers: x)"},
 		{"one with a log and no servers", "1", ours, ServerStats{ServerStats: logged}, "it has a Raft log"},
 		{"both have just begun, together", "", ours, ServerStats{Peers: 2, ServerStats: logged, Voters: ours}, ""},

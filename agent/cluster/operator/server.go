@@ -167,8 +167,7 @@ func (s *Server) HandOver(ctx context.Context, id string) error {
 // the best candidate. The error names the server that failed to become leader.
 func (s *Server) transferLeadership(ctx context.Context, id string) error {
 	err := s.Replica.Node.TransferLeadership(ctx, id)
-	var failed *consensus.TransferError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*consensus.TransferError](err); ok {
 		return fmt.Errorf("cannot transfer leadership: server %s %w", s.name(failed.ID), failed.Err)
 	}
 	return err
@@ -224,9 +223,8 @@ func (s *Server) autopilotState(ctx context.Context) (apitype.AutopilotState, er
 	if err != nil {
 		return apitype.AutopilotState{}, err
 	}
-	out := apitype.AutopilotState{AutopilotHealth: apitype.AutopilotHealth{
-		Healthy: report.Healthy, FailureTolerance: report.FailureTolerance, Stalled: report.Stalled, Servers: []apitype.ServerHealth{},
-	}, OptimisticFailureTolerance: report.FailureTolerance}
+	out := apitype.AutopilotState{
+		Healthy: report.Healthy, FailureTolerance: report.FailureTolerance, Stalled: report.Stalled, Servers: []apitype.ServerHealth{}, OptimisticFailureTolerance: report.FailureTolerance}
 	view := s.Replica.Machine.View()
 	for _, h := range report.Servers {
 		shown := apitype.ServerHealth{

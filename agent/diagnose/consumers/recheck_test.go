@@ -18,7 +18,7 @@ func TestMergeFindings(t *testing.T) {
 		`{"a":"passed"} {"a":"failed","b":"passed"} {"a":"passed"}`: "responded map[a:failed b:passed]",
 	} {
 		outcome, all := check.AgentSilent, map[string]check.Finding{}
-		for _, findings := range strings.Fields(reports) {
+		for findings := range strings.FieldsSeq(reports) {
 			var r report
 			if err := json.Unmarshal([]byte(findings), &r.Findings); err != nil {
 				t.Fatal(err)

@@ -33,12 +33,12 @@ func TestWaitDoesNotRebuildAnUnchangedService(t *testing.T) {
 	}
 	for i := range instances {
 		apply(&health.Register{
-			Registration: catalog.Registration{Node: catalog.Node{Name: fmt.Sprint("app-", i)}, Service: &catalog.Service{ID: "web", Name: "web"}},
-			Checks:       []health.Check{{ID: "host", Status: health.Passing}, {ID: "http", ServiceID: "web", Status: health.Passing}},
+			Node: catalog.Node{Name: fmt.Sprint("app-", i)}, Service: &catalog.Service{ID: "web", Name: "web"},
+			Checks: []health.Check{{ID: "host", Status: health.Passing}, {ID: "http", ServiceID: "web", Status: health.Passing}},
 		})
 	}
 	s := &survey{
-		Surveyor: &Surveyor{Config: Config{Replica: replicatest.New(replica.Config{})}},
+		Surveyor: &Surveyor{Replica: replicatest.New(replica.Config{})},
 		request:  consumer.Request{Service: "web", Node: "app-1"},
 	}
 	round := func() { s.update(m.View(), mvcc.Meta{}) }

@@ -72,7 +72,7 @@ func TestInstances(t *testing.T) {
 		"replaced":             {port: 82, critical: true, sibling: true, want: "orphan"},
 	} {
 		detail := local.CheckDetail{Definition: &check.Definition{TCP: c.target, Interval: c.interval},
-			CheckState: local.CheckState{Check: &health.Check{Status: health.Passing}, Since: time.Now(), Flaps: c.flaps}}
+			Check: &health.Check{Status: health.Passing}, Since: time.Now(), Flaps: c.flaps}
 		if c.critical {
 			detail.Check.Status, detail.Since = health.Critical, time.Now().Add(-2*slowCheck)
 		}
@@ -102,8 +102,8 @@ func TestCheckWithoutAResultHasNoFault(t *testing.T) {
 		"restored failure": {output: "refused", want: "check-target"},
 		"discarded output": {lastRun: time.Now(), want: "check-target"},
 	} {
-		detail := local.CheckDetail{Definition: &check.Definition{TCP: "192.0.2.2:80", Interval: time.Second}}
-		detail.Check = &health.Check{Status: health.Critical, Output: c.output}
+		detail := local.CheckDetail{Definition: &check.Definition{TCP: "192.0.2.2:80", Interval: time.Second},
+			Check: &health.Check{Status: health.Critical, Output: c.output}}
 		detail.Since, detail.LastRun, detail.NextRun = time.Now(), c.lastRun, c.nextRun
 		state := local.InstanceState{Service: &catalog.Service{Name: "web", Port: 80}, Checks: []local.CheckDetail{detail}}
 		own := netip.MustParseAddr("192.0.2.1")
@@ -124,7 +124,7 @@ func TestProxiedChecks(t *testing.T) {
 		"direct":   {"http://web/", health.Critical, nil, ""},
 		"not HTTP": {"", health.Critical, proxy, ""},
 	} {
-		detail := local.CheckDetail{Definition: &check.Definition{HTTP: c.target}, CheckState: local.CheckState{Check: &health.Check{Status: c.status}}}
+		detail := local.CheckDetail{Definition: &check.Definition{HTTP: c.target}, Check: &health.Check{Status: c.status}}
 		faults := proxyFaults(detail, http.ProxyURL(c.proxy))
 		if expectKinds(t, name, faults, c.want); strings.Contains(fmt.Sprint(faults), "secret") {
 			t.Errorf("%s: disclosed in %v", name, faults)

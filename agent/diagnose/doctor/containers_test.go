@@ -19,8 +19,8 @@ func TestAdviceForLabelledContainers(t *testing.T) {
 	node := netip.MustParseAddr("10.0.0.1")
 	faultsAt := func(address netip.Addr) []Fault {
 		state := local.InstanceState{Service: &catalog.Service{Name: "web", Port: 8000}, Checks: []local.CheckDetail{
-			{CheckState: local.CheckState{Check: &health.Check{Type: check.Container}}, Definition: &check.Definition{}},
-			{CheckState: local.CheckState{Check: &health.Check{}}, Definition: &check.Definition{TCP: "172.17.0.2:80"}},
+			{Check: &health.Check{Type: check.Container}, Definition: &check.Definition{}},
+			{Check: &health.Check{}, Definition: &check.Definition{TCP: "172.17.0.2:80"}},
 		}}
 		return instanceFaults([]instance{{state, address, netip.Addr{}}}, node, hostNetwork{own: []netip.Addr{node}, bound: map[int][]netip.Addr{}})
 	}
@@ -51,7 +51,7 @@ func TestAdviceForLabelledContainers(t *testing.T) {
 
 func TestSummaryNamesContainers(t *testing.T) {
 	var problems []containers.Problem
-	for _, name := range strings.Fields("f e d c b a") {
+	for name := range strings.FieldsSeq("f e d c b a") {
 		problems = append(problems, containers.Problem{Text: name + " is wrong", Container: name})
 	}
 	for suffix, caller := range map[string]*acl.Authorizer{

@@ -27,7 +27,7 @@ func TestListenerOfAnotherFamily(t *testing.T) {
 		"additional IPv6 of another host":   {v4, netip.MustParseAddr("2001:db8::2"), "0.0.0.0", ""},
 		"neither address is reported twice": {v4, v6, "127.0.0.1", "other-listener!"},
 	} {
-		detail := local.CheckDetail{Definition: &check.Definition{TCP: "localhost:80"}, CheckState: local.CheckState{Check: &health.Check{Status: health.Passing}}}
+		detail := local.CheckDetail{Definition: &check.Definition{TCP: "localhost:80"}, Check: &health.Check{Status: health.Passing}}
 		in := instance{local.InstanceState{Service: &catalog.Service{Name: "web", Port: 80}, Checks: []local.CheckDetail{detail}}, c.main, c.additional}
 		network := hostNetwork{bound: map[int][]netip.Addr{80: {netip.MustParseAddr(c.bound)}}, own: []netip.Addr{v4, v6}}
 		expectKinds(t, name, instanceFaults([]instance{in}, c.main, network), c.want)

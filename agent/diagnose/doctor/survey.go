@@ -282,7 +282,7 @@ func (s *Surveyor) deliver(ctx context.Context, body []byte, fromClient bool) er
 
 func (s *Surveyor) newCollection() *collection {
 	c := &collection{
-		results: results{members: s.Members.Members(), began: s.Now(), partial: true, reports: map[string]received{}, links: map[string][]Link{}},
+		members: s.Members.Members(), began: s.Now(), partial: true, reports: map[string]received{}, links: map[string][]Link{},
 		missing: map[string]bool{}, complete: make(chan struct{}), done: make(chan struct{}),
 		started: time.Now(), shareFor: surveyAge(s.Members.Live()), diagnoses: map[string]*sharedDiagnosis{},
 	}

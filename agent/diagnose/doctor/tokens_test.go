@@ -67,7 +67,7 @@ func TestUntestedBackupTokenIsNoPass(t *testing.T) {
 		own, err := tokens.New(tokens.Config{Changed: func() {}})
 		must(t, err)
 		p := &Prober{Tokens: own, Access: access.Client(cachetest.Pool(), "a", func() string { return "" }, slowDenial(time.Hour), slowDenial(time.Hour), nearServers{}, access.Down{}, time.Now)}
-		job := backupJob{dir: t.TempDir(), scheduled: true, running: true, backupUnit: backupUnit{custom: true, environment: map[string]string{"MUSTER_HTTP_TOKEN": "a"}}}
+		job := backupJob{dir: t.TempDir(), scheduled: true, running: true, custom: true, environment: map[string]string{"MUSTER_HTTP_TOKEN": "a"}}
 		if faults, untested := p.probeBackupToken(t.Context(), job); len(faults) > 0 || !untested {
 			t.Errorf("got the faults %v, and untested is %t", faults, untested)
 		}

@@ -96,7 +96,7 @@ func TestOutdatedSurveys(t *testing.T) {
 		"a lasting watch":     {time.Hour, removal(time.Hour), missAges{keyOf("web"): watchAge}, false},
 	} {
 		began := now.Add(-5 * time.Second)
-		s := &collection{started: began, results: results{began: began, reports: map[string]received{"a": {Report: Report{Missed: c.missed}}}}}
+		s := &collection{started: began, began: began, reports: map[string]received{"a": {Report: Report{Missed: c.missed}}}}
 		if s.isOutdated([]gossip.Member{{Since: now.Add(-c.changed)}}, c.removals) != c.want {
 			t.Errorf("%s: want %t", name, c.want)
 		}

@@ -15,9 +15,8 @@ import (
 )
 
 func TestRefusalReplacesItsEffects(t *testing.T) {
-	refusers := refusingAgents{"s1", []witness.Refuser{{Name: "app", ServerRefusal: witness.ServerRefusal{
-		Agent: netip.MustParseAddrPort("[fe80::1%;reboot]:8301"), Reason: witness.Rehearsal, Remaining: time.Minute,
-	}}}}
+	refusers := refusingAgents{"s1", []witness.Refuser{{Name: "app",
+		Agent: netip.MustParseAddrPort("[fe80::1%;reboot]:8301"), Reason: witness.Rehearsal, Remaining: time.Minute}}}
 	f := &findings{examiner: "s1"}
 	f.add(apitype.Finding{Kind: kindCannotJoin.code, Node: "app"})
 	f.add(apitype.Finding{Kind: kindCannotJoin.code, Node: "other"})
@@ -41,7 +40,7 @@ func TestServersShareRefusingAgents(t *testing.T) {
 	named := func(names ...string) (agents []witness.Refuser) {
 		for _, name := range names {
 			address := netip.AddrPortFrom(netip.MustParseAddr("10.0.0.1"), uint16(name[0]))
-			agents = append(agents, witness.Refuser{Name: name, ServerRefusal: witness.ServerRefusal{Agent: address}})
+			agents = append(agents, witness.Refuser{Name: name, Agent: address})
 		}
 		return agents
 	}
@@ -62,9 +61,9 @@ func TestServersShareRefusingAgents(t *testing.T) {
 		"a client agent reports a list": {nil, reports{"client": named("a")}, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			survey := &collection{results: results{members: members, reports: map[string]received{}}, started: time.Now()}
+			survey := &collection{members: members, reports: map[string]received{}, started: time.Now()}
 			for node, agents := range c.reported {
-				survey.reports[node] = received{Report: Report{RefusedBy: reportRefusers(agents)}}
+				survey.reports[node] = received{RefusedBy: reportRefusers(agents)}
 			}
 			f := &findings{examiner: "s1"}
 			f.checkRefusers(refusingAgents{"s1", c.own}.withReported(survey.results))

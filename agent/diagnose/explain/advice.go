@@ -86,7 +86,7 @@ func advice(in *apitype.InstanceReasons, c *apitype.CheckReasons, local *apitype
 // factsOf combines what the catalog and this agent know about a check.
 func factsOf(in *apitype.InstanceReasons, c *apitype.CheckReasons, local *apitype.LocalCheckReasons) *remedy.Check {
 	facts := &remedy.Check{
-		Check:    health.Check{Node: in.Node, ID: c.CheckID, Type: c.Type, Output: c.Output, Interval: c.Interval, Timeout: c.Timeout},
+		Node: in.Node, ID: c.CheckID, Type: c.Type, Output: c.Output, Interval: c.Interval, Timeout: c.Timeout,
 		HasAgent: slices.ContainsFunc(in.Checks, func(o *apitype.CheckReasons) bool { return o.CheckID == health.SerfHealth }),
 	}
 	facts.Status = health.Status(c.Status)

@@ -169,7 +169,7 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *apitype.DNSReasons, x
 	for _, own := range all {
 		entry := &own
 		s, taken := entry.Service, found[nameOf(entry)]
-		shown := &apitype.DNSInstance{Node: entry.Node.Name, ServiceID: s.ID, Address: cmp.Or(s.Address, entry.Node.Address), Port: s.PortNamed(x.Port), Verdict: apitype.Verdict{Checks: []string{}}}
+		shown := &apitype.DNSInstance{Node: entry.Node.Name, ServiceID: s.ID, Address: cmp.Or(s.Address, entry.Node.Address), Port: s.PortNamed(x.Port), Checks: []string{}}
 		out.Instances = append(out.Instances, shown)
 		entry.FailOpen = entry.FailOpen && x.Query == ""
 		verdict := byDNS(entry, x.Query == "" && e.Settings.OnlyPassing())

@@ -21,14 +21,14 @@ func TestRemedies(t *testing.T) {
 		"dial tcp 192.0.2.1:1: connect: connection refused":        "Nothing listens",
 		"": "first run has not ended",
 	} {
-		if got := Of(&Check{Check: health.Check{Type: "http", Output: output}}); !strings.Contains(got, want) {
+		if got := Of(&Check{Type: "http", Output: output}); !strings.Contains(got, want) {
 			t.Errorf("%q: got %q", output, got)
 		}
 	}
 }
 
 func TestRemedyOfAnUntrustedCAKeepsVerification(t *testing.T) {
-	got := Of(&Check{Check: health.Check{Type: "http", Output: "x509: certificate signed by unknown authority"}})
+	got := Of(&Check{Type: "http", Output: "x509: certificate signed by unknown authority"})
 	for _, want := range []string{"trust store", "SSL_CERT_FILE", "enable_agent_tls_for_checks"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q does not name %s", got, want)
@@ -47,7 +47,7 @@ func TestRemedyOfAMethodInLowerCase(t *testing.T) {
 		"HTTP get http://a/: 503 Service Unavailable":                       "service itself",
 		"HTTP GET http://a/: 501 Not Implemented":                           "service itself",
 	} {
-		if got := Of(&Check{Check: health.Check{Type: "http", Output: output + " Output: "}}); !strings.Contains(got, want) {
+		if got := Of(&Check{Type: "http", Output: output + " Output: "}); !strings.Contains(got, want) {
 			t.Errorf("%q: got %q", output, got)
 		}
 	}
@@ -65,7 +65,7 @@ func TestRemediesOfExpectedResponses(t *testing.T) {
 		"503 Service Unavailable (expected status 200 or 401)": "service itself",
 		"302 Found (expected status 2xx)":                      "expect_status",
 	} {
-		if got := Of(&Check{Check: health.Check{Type: "http", Output: "HTTP GET http://a/: " + line + " Output: text"}}); !strings.Contains(got, want) {
+		if got := Of(&Check{Type: "http", Output: "HTTP GET http://a/: " + line + " Output: text"}); !strings.Contains(got, want) {
 			t.Errorf("%q: got %q", line, got)
 		}
 	}
@@ -91,7 +91,7 @@ func TestRemediesIgnoreTheServicesText(t *testing.T) {
 		{"alias", `Aliased check "a" failing: TTL expired`, "alias"},
 		{"", "TTL expired", "No agent"},
 	} {
-		if got := Of(&Check{Check: health.Check{Type: c.kind, Output: c.output}}); !strings.Contains(got, c.want) {
+		if got := Of(&Check{Type: c.kind, Output: c.output}); !strings.Contains(got, c.want) {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}
@@ -99,7 +99,7 @@ func TestRemediesIgnoreTheServicesText(t *testing.T) {
 
 func TestRemedyNamesTheUnit(t *testing.T) {
 	for timeout, want := range map[string]string{"5ns": "nanoseconds", "999µs": "nanoseconds", "1ms": "firewall", "": "firewall"} {
-		got := Of(&Check{Check: health.Check{Type: check.TCP, Interval: "1s", Timeout: timeout, Output: "dial tcp 127.0.0.1:1: i/o timeout"}})
+		got := Of(&Check{Type: check.TCP, Interval: "1s", Timeout: timeout, Output: "dial tcp 127.0.0.1:1: i/o timeout"})
 		if !strings.Contains(got, want) {
 			t.Errorf("timeout %q: got %q, want %q", timeout, got, want)
 		}
@@ -111,7 +111,7 @@ func TestNodeCheckWithoutAType(t *testing.T) {
 		"disk full": "The agent on n1 runs this check", "dial tcp: connection refused": "Nothing listens", "TTL expired": "raise the TTL",
 	} {
 		for hasAgent, want := range map[bool]string{false: "No agent runs", true: withAgent} {
-			if got := Of(&Check{Check: health.Check{Node: "n1", Output: output}, HasAgent: hasAgent}); !strings.Contains(got, want) {
+			if got := Of(&Check{Node: "n1", Output: output, HasAgent: hasAgent}); !strings.Contains(got, want) {
 				t.Errorf("%q, with an agent (%t): got %q", output, hasAgent, got)
 			}
 		}
@@ -119,7 +119,7 @@ func TestNodeCheckWithoutAType(t *testing.T) {
 }
 
 func TestTimeoutMattersOnlyWithAnInterval(t *testing.T) {
-	if got := Of(&Check{Check: health.Check{Type: check.TTL, Timeout: "5ns"}}); strings.Contains(got, "nanoseconds") {
+	if got := Of(&Check{Type: check.TTL, Timeout: "5ns"}); strings.Contains(got, "nanoseconds") {
 		t.Errorf("got %q", got)
 	}
 }
@@ -141,11 +141,11 @@ func TestOnlyLoopbackRefusalsMentionContainers(t *testing.T) {
 		{"tcp", "dial tcp: lookup web on 127.0.0.11:53: read udp 127.0.0.1:40000->127.0.0.11:53: read: connection refused", false},
 		{"http", `Get "http://web/": proxyconnect tcp: dial tcp 127.0.0.1:3128: connect: connection refused`, false},
 	} {
-		got := Of(&Check{Check: health.Check{Type: c.kind, Output: c.output}})
+		got := Of(&Check{Type: c.kind, Output: c.output})
 		if strings.Contains(got, "own container") != c.want {
 			t.Errorf("%s: got %q", c.output, got)
 		}
-		got = Of(&Check{Check: health.Check{Type: c.kind, Output: c.output}, HasPassed: true})
+		got = Of(&Check{Type: c.kind, Output: c.output, HasPassed: true})
 		if strings.Contains(got, "own container") {
 			t.Errorf("%s, after a success: got %q", c.output, got)
 		}
@@ -166,7 +166,7 @@ func TestCheckThatHasNotRun(t *testing.T) {
 		"no agent":         {func(c *Check) { c.HasAgent = false }, false},
 		"another writer":   {func(c *Check) { c.Type = "" }, false},
 	} {
-		facts := Check{Check: health.Check{ServiceID: "web", Type: check.Script, Interval: "5m0s", Status: health.Critical}, HasAgent: true}
+		facts := Check{ServiceID: "web", Type: check.Script, Interval: "5m0s", Status: health.Critical, HasAgent: true}
 		c.edit(&facts)
 		if got := Of(&facts); strings.Contains(got, "has not run yet") != c.want {
 			t.Errorf("%s: got %q", name, got)
@@ -175,7 +175,7 @@ func TestCheckThatHasNotRun(t *testing.T) {
 }
 
 func TestRemedyNamesAReboot(t *testing.T) {
-	c := &Check{Check: health.Check{Type: check.TTL, Output: check.RebootedOutput}, Unreported: true}
+	c := &Check{Type: check.TTL, Output: check.RebootedOutput, Unreported: true}
 	if got := Of(c); !strings.Contains(got, "reboot") {
 		t.Errorf("got %q", got)
 	}

@@ -31,7 +31,7 @@ type scene struct {
 type step func(*scene)
 
 func play(t *testing.T, steps ...step) decision {
-	s := scene{container: container{id: "0123456789abcdef"}, host: host{node: ip("10.0.0.1"), addresses: []netip.Addr{ip("172.18.0.1"), ip("172.19.0.1")}}}
+	s := scene{id: "0123456789abcdef", host: host{node: ip("10.0.0.1"), addresses: []netip.Addr{ip("172.18.0.1"), ip("172.19.0.1")}}}
 	if err := json.Unmarshal([]byte(webInspection), &s.inspection); err != nil {
 		t.Fatal(err)
 	}

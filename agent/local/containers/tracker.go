@@ -123,7 +123,7 @@ func (t *tracker) track(id string) {
 	case len(t.byID) >= maxContainers:
 		t.problems.set(aboutLimit, Problem{Text: fmt.Sprintf("the limit of %d labelled containers is reached, so further ones are ignored; remove those that have stopped", maxContainers)})
 	default:
-		t.byID[id] = &entry{container: container{id: id}}
+		t.byID[id] = &entry{id: id}
 	}
 }
 

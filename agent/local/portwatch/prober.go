@@ -109,7 +109,7 @@ func (p *Prober) Probe(c check.PortProbe) (stop func()) {
 	defer p.mu.Unlock()
 	t := p.targets[at]
 	if t == nil {
-		t = &target{Probe: Probe{Target: at}, checks: map[*check.PortProbe]struct{}{}}
+		t = &target{Target: at, checks: map[*check.PortProbe]struct{}{}}
 		p.targets[at] = t
 	}
 	if !t.queued {

@@ -25,8 +25,7 @@ func logged(b *bytes.Buffer) (*slog.Logger, *Monitors) {
 func TestFollowersHaveLevelsOfTheirOwn(t *testing.T) {
 	var own bytes.Buffer
 	l, m := logged(&own)
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	ctx := t.Context()
 	if l.Enabled(ctx, slog.LevelDebug) {
 		t.Error("messages are made that nobody sees")
 	}

@@ -92,10 +92,9 @@ type Counts struct {
 // New returns a Cache that starts with the entries saved in config.Dir, if any. [Cache.Close] must
 // be called before ctx is done.
 func New(ctx context.Context, from Reader, servers Servers, count *Counts, config Config) *Cache {
-	c := &Cache{from: from, ctx: ctx, table: table{
+	c := &Cache{from: from, ctx: ctx,
 		count: count, config: config, servers: servers, began: time.Now(), maxAge: config.MaxAge,
-		entries: map[entryKey]*entry{}, owners: map[ownerKey]*owner{}, revoked: cache.New[ownerKey, revocation](maxFollowed, 0),
-	}}
+		entries: map[entryKey]*entry{}, owners: map[ownerKey]*owner{}, revoked: cache.New[ownerKey, revocation](maxFollowed, 0)}
 	c.start = func(e *entry) { go c.maintain(e) }
 	c.watch = func(o *owner, token string) { go c.watchHolds(o, token) }
 	c.stopped = func() bool { return ctx.Err() != nil }

@@ -303,7 +303,7 @@ func (s oneServer) Read(_ context.Context, o mvcc.ReadOptions, _ any) (any, mvcc
 // server returns a oneServer that lists the given instances, with the fixture's metadata.
 func (f *cacheFixture) server(instances string) oneServer {
 	synctest.Wait()
-	return oneServer{outcome: outcome{answer: answer{entriesOn(instances), f.meta}}}
+	return oneServer{answer: answer{entriesOn(instances), f.meta}}
 }
 
 // sent returns and forgets the recorded reads whose query has type Q.

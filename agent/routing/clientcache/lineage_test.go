@@ -271,7 +271,7 @@ func TestOvertaken(t *testing.T) {
 		{"from before the restore", first, knownState{generation: first}, knownState{generation: first, undoneAt: 5}, true},
 		{"from new servers after it", second, knownState{generation: first}, knownState{generation: first, undoneAt: 5}, false},
 	} {
-		r := outcome{answer: answer{meta: mvcc.Meta{Generation: c.from}}}
+		r := outcome{meta: mvcc.Meta{Generation: c.from}}
 		if got := r.isOutdated(c.sent, c.now); got != c.want {
 			t.Errorf("%s: overtaken is %t", c.about, got)
 		}

@@ -117,7 +117,7 @@ func TestReadsThatNeedAServer(t *testing.T) {
 }
 
 func TestResponsesOfCallers(t *testing.T) {
-	failing := func(err error) oneServer { return oneServer{outcome: outcome{err: err}} }
+	failing := func(err error) oneServer { return oneServer{err: err} }
 	// age returns the age of the cached result after a minute has passed and a server has sent a
 	// response, whose metadata change modifies.
 	age := func(f *cacheFixture, change func(*mvcc.Meta)) time.Duration {

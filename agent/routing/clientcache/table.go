@@ -62,7 +62,7 @@ func (t *table) setMaxAge(maxAge time.Duration) {
 // keyOf returns the cache key of a read. It returns false if the read cannot be cached, for example
 // because its key is too large.
 func (t *table) keyOf(o mvcc.ReadOptions, q any) (entryKey, bool) {
-	key := entryKey{query: queryKey(q), ownerKey: ownerKey{token: o.Token}}
+	key := entryKey{query: queryKey(q), token: o.Token}
 	if mvcc.IsRemote(o.Datacenter, t.config.Datacenter) {
 		key.datacenter = o.Datacenter
 	}

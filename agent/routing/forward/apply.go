@@ -236,8 +236,7 @@ func (s *Store) CallFor(ctx context.Context, to string, o mvcc.WriteOptions, que
 // Uncertain returns the error of a write that was sent but got no response. An error from the
 // server itself is returned unchanged.
 func (s *Store) Uncertain(ctx context.Context, id string, err error) error {
-	var known *mvcc.Error
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*mvcc.Error](err); ok {
 		return known
 	}
 	return &mvcc.Error{Code: mvcc.Timeout, Text: s.describeFailure(ctx, id, err) + ": the change " + mvcc.TextUncertain + ", so read it back before retrying"}

@@ -107,7 +107,7 @@ func (c *countedTardyCaller) Query(ctx context.Context, to string, r *rpc.QueryR
 
 func TestLargeClusterDoesNotRepeatSlowReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		calls := &countedTardyCaller{tardyCaller: tardyCaller{takes: 2 * staleReadTimeout}}
+		calls := &countedTardyCaller{takes: 2 * staleReadTimeout}
 		r := newStore(twoServers{}, 7*time.Second)
 		r.Calls, r.Timing = calls, timing{factor: 6}
 		if _, err := r.Query(t.Context(), mvcc.ReadOptions{Mode: mvcc.Stale}, []byte("q")); err != nil || calls.queries.Load() != 1 {

@@ -3,6 +3,7 @@ package forward
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -60,10 +61,8 @@ func (w WhileReachable) monitor(ctx context.Context, end context.CancelCauseFunc
 // reachesAny reports whether any server is believed to be reachable. It also returns true if the
 // agent has never known a server, because the agent may still be joining the cluster.
 func (s *Store) reachesAny() bool {
-	for _, id := range s.Servers.List() {
-		if s.Calls.Reachable(id) {
-			return true
-		}
+	if slices.ContainsFunc(s.Servers.List(), s.Calls.Reachable) {
+		return true
 	}
 	return !s.Servers.knowsAnyServer()
 }

@@ -175,8 +175,7 @@ func (s *Store) None(last error) error {
 	if last == nil || errors.Is(last, errNoServer) {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No known Consul servers"}
 	}
-	var known *mvcc.Error
-	if errors.As(last, &known) {
+	if known, ok := errors.AsType[*mvcc.Error](last); ok {
 		return known
 	}
 	return &mvcc.Error{Code: mvcc.NoLeader, Text: "No server could be reached: " + last.Error()}

@@ -44,7 +44,7 @@ func (b *scripted) Apply(_ context.Context, o mvcc.WriteOptions, _ any) (state.R
 
 // write sends one command to the backend through a Store.
 func (b *scripted) write(ctx context.Context) (state.Result, error) {
-	s := &Store{backend: b, config: Config{Forward: &forward.Store{Config: forward.Config{Hold: testHold}}}}
+	s := &Store{backend: b, config: Config{Forward: &forward.Store{Hold: testHold}}}
 	return s.Apply(ctx, mvcc.WriteOptions{}, &kv.Set{Key: "k"})
 }
 

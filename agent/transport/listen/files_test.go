@@ -29,7 +29,7 @@ func (c *closableConn) Close() error { c.closed.Store(true); return nil }
 // connectTo tries to open count connections from a host, and returns those that b admits.
 func connectTo(b *FileBudget, port Port, host byte, count int) (admitted []*closableConn) {
 	for range count {
-		conn := &closableConn{sourcedConn: sourcedConn{host: host}}
+		conn := &closableConn{host: host}
 		if b.Admit(port, conn, func(net.Addr, error) {}) != nil {
 			admitted = append(admitted, conn)
 		}
@@ -105,7 +105,7 @@ func TestClosedConnectionFreesItsDescriptorsOnce(t *testing.T) {
 		var conns []net.Conn
 		for host := range byte(2) { // the second host evicts half of the first host's connections
 			for range 48 {
-				conn := &closableConn{sourcedConn: sourcedConn{host: host}}
+				conn := &closableConn{host: host}
 				if counted := b.Admit(zookeeperPort, conn, func(net.Addr, error) {}); counted != nil {
 					conns = append(conns, counted)
 				}
@@ -124,7 +124,7 @@ func TestFileBudgetExplainsRefusalsAndEvictions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, reasons := NewFileBudget(4), make(chan string, 9)
 		for _, host := range []byte{1, 1, 1, 1, 2} {
-			b.Admit(etcdPort, &closableConn{sourcedConn: sourcedConn{host: host}}, func(client net.Addr, reason error) {
+			b.Admit(etcdPort, &closableConn{host: host}, func(client net.Addr, reason error) {
 				reasons <- client.String() + " " + reason.Error()
 			})
 		}
@@ -161,7 +161,7 @@ func TestDNSConnectionsCountAgainstTheFileBudget(t *testing.T) {
 		}
 		var conns []*closableConn
 		for _, socket := range []*memorySocket{plain, secured, plain, secured} {
-			conns = append(conns, &closableConn{sourcedConn: sourcedConn{host: 1}})
+			conns = append(conns, &closableConn{host: 1})
 			socket.conns <- conns[len(conns)-1]
 			synctest.Wait()
 		}
@@ -180,7 +180,7 @@ func TestAdmitWaitsUntilEvictedConnectionsAreClosed(t *testing.T) {
 		release := b.Add(dnsPort, heavy, func(error) { <-closing })
 		var admitted atomic.Bool
 		go func() {
-			admitted.Store(b.Admit(relayedPort, &closableConn{sourcedConn: sourcedConn{host: 2}}, nil) != nil)
+			admitted.Store(b.Admit(relayedPort, &closableConn{host: 2}, nil) != nil)
 		}()
 		if synctest.Wait(); admitted.Load() {
 			t.Error("Admit has returned while an evicted connection is still open")

@@ -135,7 +135,7 @@ func (l *tlsListener) establish(conn net.Conn) {
 	release := l.clientSlots.take(ClientAddr(conn))
 	l.handshakeSlots <- struct{}{}
 	defer func() { <-l.handshakeSlots }()
-	secure, err := l.handshake(&peekedConn{countedConn: countedConn{Conn: conn, closed: func() {}}, first: first})
+	secure, err := l.handshake(&peekedConn{Conn: conn, closed: func() {}, first: first})
 	defer release(err == nil)
 	if err != nil {
 		l.refused(conn.RemoteAddr(), err)

@@ -21,7 +21,7 @@ import (
 //	list   = "[" [ value { "," value } [ "," ] ] "]"
 //	object = "{" body "}"
 func WalkHCL(text []byte, maxDepth int, visit Visitor) error {
-	p := &hclParser{walker: walker{visit: visit, maxDepth: maxDepth}, scanner: scanner.New(text)}
+	p := &hclParser{visit: visit, maxDepth: maxDepth, scanner: scanner.New(text)}
 	p.scanner.Error = func(pos token.Pos, problem string) {
 		if p.err == nil {
 			p.err = &Error{position(pos), "HCL: " + explain(problem, text[min(pos.Offset, len(text)):])}

@@ -16,7 +16,7 @@ import (
 // below the root.
 func WalkJSON(text []byte, maxDepth int, visit Visitor) error {
 	decoder := jsontext.NewDecoder(bytes.NewReader(text), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
-	p := &jsonParser{walker: walker{visit: visit, maxDepth: maxDepth}, text: text, decoder: decoder, pos: Pos{1, 1}}
+	p := &jsonParser{visit: visit, maxDepth: maxDepth, text: text, decoder: decoder, pos: Pos{1, 1}}
 	if err := p.value(Value{}); err != nil {
 		return err
 	}

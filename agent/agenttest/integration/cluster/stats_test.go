@@ -38,7 +38,7 @@ func testStatsHaveTheKeysThatScriptsRead(t *testing.T) {
 	}{{c.Servers[0], server}, {c.Clients[0], want}} {
 		got := integration.Stats(t, side.agent)
 		for group, keys := range side.want {
-			for _, key := range strings.Fields(keys) {
+			for key := range strings.FieldsSeq(keys) {
 				if _, ok := got[group][key]; !ok {
 					t.Errorf("%s: %s has no %s: %v", side.agent.Name, group, key, slices.Sorted(maps.Keys(got[group])))
 				}

@@ -138,7 +138,7 @@ func TestTokens(t *testing.T) {
 	c.call(multi(jute.Multi, set("/apps/a", "x"), remove("/shared")), znode.OK, -1, false, 0, 0, -1, false, -102)
 	c.call(multi(jute.MultiRead, get("/apps")), znode.OK, -1, false, -102)
 
-	nobody := znode.ACL{{Perms: znode.PermAll, Identity: znode.Identity{Scheme: "ip", ID: "192.0.2.0/24"}}}
+	nobody := znode.ACL{{Perms: znode.PermAll, Scheme: "ip", ID: "192.0.2.0/24"}}
 	root.do(create("/apps/a/secret", persistent), fields{jute.Create, "/apps/a/closed", "", nobody, persistent},
 		set("/apps/a/closed", "x"), get("/apps/a/closed"), set("/shared", "x"))
 	c.call(set("/apps/a/closed", ""), znode.NoAuth)

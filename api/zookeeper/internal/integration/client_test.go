@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-var open = znode.ACL{{Perms: znode.PermAll, Identity: znode.Identity{Scheme: "world", ID: "anyone"}}}
+var open = znode.ACL{{Perms: znode.PermAll, Scheme: "world", ID: "anyone"}}
 
 // Create modes.
 const (

@@ -306,7 +306,7 @@ func TestBadFramesCostOnlyTheirConnection(t *testing.T) {
 func TestZnodeACLs(t *testing.T) {
 	withServer(t, func(t *testing.T, f *fixture) {
 		owner, other := f.connect(), f.connect()
-		private := fields{jute.Create, "/a", "", znode.ACL{{Perms: znode.PermAll, Identity: znode.Identity{Scheme: "auth"}}}, persistent}
+		private := fields{jute.Create, "/a", "", znode.ACL{{Perms: znode.PermAll, Scheme: "auth"}}, persistent}
 		other.do(fields{jute.AddWatch, "/", 1})
 		owner.call(private, znode.InvalidACL)
 		owner.do(digest("super:test"), private, set("/a", "x"))

@@ -68,7 +68,7 @@ func (d *decoder) strings() (list []string) {
 
 func (d *decoder) acl() (list []znode.Grant) {
 	for n := d.int(); n > 0 && d.err == nil; n-- {
-		list = append(list, znode.Grant{Perms: znode.Perm(d.int()), Identity: znode.Identity{Scheme: d.string(), ID: d.string()}})
+		list = append(list, znode.Grant{Perms: znode.Perm(d.int()), Scheme: d.string(), ID: d.string()})
 	}
 	return list
 }

@@ -133,7 +133,7 @@ type Watches struct {
 // unknown opcode.
 func (r *Request) Decode(frame []byte) error {
 	d := decoder{rest: frame}
-	*r = Request{Header: Header{Xid: d.int(), Opcode: Opcode(d.int())}}
+	*r = Request{Xid: d.int(), Opcode: Opcode(d.int())}
 	r.body(&d)
 	return d.err
 }
@@ -191,7 +191,7 @@ func eachPart(d *decoder, multi Opcode, take func(Request)) {
 			d.fail("opcode %d cannot be part of a request with opcode %d", opcode, multi)
 			return
 		}
-		part := Request{Header: Header{Opcode: opcode}}
+		part := Request{Opcode: opcode}
 		part.body(d)
 		take(part)
 	}

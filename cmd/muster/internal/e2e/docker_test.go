@@ -150,7 +150,7 @@ func importBase(t *testing.T) string {
 		if err != nil {
 			t.Skipf("no image to compile in: cannot tell the libraries of %s on %s: %v", tool, runtime.GOOS, err)
 		}
-		for _, word := range strings.Fields(string(libraries)) {
+		for word := range strings.FieldsSeq(string(libraries)) {
 			if strings.HasPrefix(word, "/") {
 				files = append(files, word)
 			}

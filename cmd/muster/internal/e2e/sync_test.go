@@ -125,7 +125,7 @@ func makeWrites(t *testing.T, p *proctest.Agent) []syncWrite {
 		}},
 		{"check", "checks", func(marker string) error {
 			return p.Client.Agent().CheckRegister(&api.AgentCheckRegistration{
-				ID: marker, Name: "web", AgentServiceCheck: api.AgentServiceCheck{TTL: "1h"},
+				ID: marker, Name: "web", TTL: "1h",
 			})
 		}},
 	} {

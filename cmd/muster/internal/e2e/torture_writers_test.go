@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -309,12 +310,8 @@ func readAll(t *testing.T, p *proctest.Agent) *holdings {
 		}
 		has.versions[pair.Key] = version
 	}
-	for name, version := range localVersions(t, p) {
-		has.versions[name] = version
-	}
-	for name, version := range catalogVersions(t, p, kindRemote) {
-		has.versions[name] = version
-	}
+	maps.Copy(has.versions, localVersions(t, p))
+	maps.Copy(has.versions, catalogVersions(t, p, kindRemote))
 	has.checkLonely(t, p)
 	return has
 }

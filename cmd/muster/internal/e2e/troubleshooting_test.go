@@ -46,7 +46,7 @@ func TestTroubleshootingNamesRealMessages(t *testing.T) {
 				continue
 			}
 			explained++
-			for _, part := range strings.Split(message[1], "…") {
+			for part := range strings.SplitSeq(message[1], "…") {
 				if !strings.Contains(said, strings.TrimSpace(part)) {
 					t.Errorf("nothing in the program says %q", part)
 				}

@@ -81,7 +81,7 @@ func Read(dir string, o Options) (*Tree, error) {
 		return nil, fmt.Errorf("cannot read the directory %q: %w", dir, cli.Cause(err))
 	}
 	defer root.Close()
-	r := &dirReader{root: root, dir: resolved, Options: o, Tree: Tree{Files: map[string][]byte{}}, links: map[string]string{}}
+	r := &dirReader{root: root, dir: resolved, Options: o, Files: map[string][]byte{}, links: map[string]string{}}
 	if err = r.directory(".", ".", nil); err == nil {
 		err = r.checkLinks()
 	}

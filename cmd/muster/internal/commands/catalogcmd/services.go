@@ -231,7 +231,7 @@ func (i *instanceFlags) registration(warnings io.Writer) (registration, error) {
 		}
 		tagged[name] = address
 	}
-	r := registration{AgentServiceRegistration: api.AgentServiceRegistration{
+	r := registration{
 		Kind:            api.ServiceKind(i.kind),
 		ID:              i.id,
 		Name:            i.name,
@@ -240,8 +240,7 @@ func (i *instanceFlags) registration(warnings io.Writer) (registration, error) {
 		Tags:            i.tags,
 		Meta:            i.meta,
 		TaggedAddresses: tagged,
-		SocketPath:      i.socket,
-	}}
+		SocketPath:      i.socket}
 	ports, err := parseNamedPorts(i.namedPorts)
 	if err != nil {
 		return registration{}, err

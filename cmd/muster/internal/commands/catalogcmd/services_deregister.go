@@ -152,7 +152,7 @@ func (r *deregisterRunner) definitions(files []string, warnings io.Writer) (*def
 	case len(files) > 0 && r.id != "":
 		return nil, fmt.Errorf("specify either files or -id, not both")
 	case r.id != "":
-		return &definitions{services: []registration{{AgentServiceRegistration: api.AgentServiceRegistration{ID: r.id}}}}, nil
+		return &definitions{services: []registration{{ID: r.id}}}, nil
 	case len(files) == 0:
 		return nil, fmt.Errorf("specify service definition files or -id")
 	}

@@ -60,13 +60,14 @@ func onFailedHost(in *client.Instance) bool {
 // causeOf returns a key that is equal for instances with a similar problem. It omits digits, so
 // that check outputs that differ only in addresses or times get the same key.
 func causeOf(in *client.Instance) string {
-	cause := fmt.Sprint(len(in.Drains) > 0, in.Traffic != nil && in.Traffic.Drained, in.Starting)
+	var cause strings.Builder
+	cause.WriteString(fmt.Sprint(len(in.Drains) > 0, in.Traffic != nil && in.Traffic.Drained, in.Starting))
 	for _, c := range in.Checks {
 		if c.Status != "passing" {
-			cause += strings.Join(strings.FieldsFunc(fmt.Sprintln(c.Scope, c.Type, c.Status, c.Notes, c.Output), unicode.IsDigit), "")
+			cause.WriteString(strings.Join(strings.FieldsFunc(fmt.Sprintln(c.Scope, c.Type, c.Status, c.Notes, c.Output), unicode.IsDigit), ""))
 		}
 	}
-	return cause
+	return cause.String()
 }
 
 // groupBy groups the items that have the same key. The groups are in the order in which their keys

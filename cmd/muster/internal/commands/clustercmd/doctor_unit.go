@@ -62,11 +62,12 @@ func quoteLog(heading string, lines []string) string {
 	if len(lines) == 0 {
 		return ""
 	}
-	text := "\n" + heading + ":\n"
+	var text strings.Builder
+	text.WriteString("\n" + heading + ":\n")
 	for _, line := range lines {
-		text += "  " + cli.Printable(strings.TrimSpace(line)) + "\n"
+		text.WriteString("  " + cli.Printable(strings.TrimSpace(line)) + "\n")
 	}
-	return text
+	return text.String()
 }
 
 // unitAdvice uses the state of the systemd unit muster.service to explain why the local agent does
@@ -75,7 +76,7 @@ func quoteLog(heading string, lines []string) string {
 func (r *doctorRunner) unitAdvice() (advice string, down bool) {
 	out := r.runSystemdTool("systemctl", "show", "--property=LoadState,ActiveState,SubState,UnitFileState,Result,MainPID,ExecMainStatus,FreezerState", "muster.service")
 	unit := map[string]string{}
-	for _, line := range strings.Fields(out) {
+	for line := range strings.FieldsSeq(out) {
 		key, value, _ := strings.Cut(line, "=")
 		unit[key] = value
 	}

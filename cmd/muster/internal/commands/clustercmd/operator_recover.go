@@ -391,15 +391,16 @@ func (p *recovery) printSteps(w io.Writer, written bool) {
 		steps = append(steps, "Run this command again with -write. It writes "+p.peersPath()+",\n   which lists only this server.")
 	}
 	steps = append(steps, fmt.Sprintf("Start server %s. It becomes the leader and keeps its entire log.", p.chosen.id))
-	others := "On each other server"
+	var others strings.Builder
+	others.WriteString("On each other server")
 	for i, s := range p.others {
-		others += map[bool]string{true: " (", false: ", "}[i == 0] + s.dir
+		others.WriteString(map[bool]string{true: " (", false: ", "}[i == 0] + s.dir)
 	}
 	if len(p.others) > 0 {
-		others += ")"
+		others.WriteString(")")
 	}
 	steps = append(steps,
-		others+" move the raft directory\n   out of the data directory, then start it with retry_join. It joins as a new server.",
+		others.String()+" move the raft directory\n   out of the data directory, then start it with retry_join. It joins as a new server.",
 		"Verify the result with \"muster operator raft list-peers\", then run \"muster snapshot save\".")
 	for i, step := range steps {
 		fmt.Fprintf(w, "%d. %s\n", i+1, step)

@@ -211,7 +211,7 @@ func TestRecoverRefuses(t *testing.T) {
 		base, r := leftovers(t, left)
 		r.server = test.server
 		var args []string
-		for _, arg := range strings.Fields(test.args) {
+		for arg := range strings.FieldsSeq(test.args) {
 			id, dir, named := strings.Cut(arg, "=")
 			if !named {
 				dir = id

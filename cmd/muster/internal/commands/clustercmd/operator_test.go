@@ -245,7 +245,7 @@ func TestUsageCommand(t *testing.T) {
 
 func TestSilentServerHasNoStatistics(t *testing.T) {
 	var out strings.Builder
-	printAutopilotServer(&out, autopilotServer{AutopilotServer: api.AutopilotServer{LastContact: api.NewReadableDuration(0)}})
+	printAutopilotServer(&out, autopilotServer{LastContact: api.NewReadableDuration(0)})
 	if want := "Last Contact: unknown Last Term: unknown Last Index: unknown"; !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
 		t.Errorf("got\n%s", &out)
 	}

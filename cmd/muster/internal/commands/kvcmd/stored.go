@@ -24,7 +24,7 @@ type storedKey struct {
 }
 
 func storedKeyOf(e *kv.Entry) *storedKey {
-	key := &storedKey{KVPair: api.KVPair{Key: e.Key, Value: e.Value, Flags: e.Flags, Session: e.Session}}
+	key := &storedKey{Key: e.Key, Value: e.Value, Flags: e.Flags, Session: e.Session}
 	if e.TTL != 0 {
 		key.TTL = e.TTL.String()
 	}

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hashicorp/consul/api"
-
 	"github.com/muster-sd/muster/api/client"
 )
 
@@ -27,7 +25,7 @@ func filesOf(list string) map[string][]byte {
 func storedOf(list string) storedKeys {
 	stored := storedKeys{}
 	for path, value := range filesOf(list) {
-		stored[path] = &storedKey{KVPair: api.KVPair{Key: "p/" + path, Value: value, Flags: 3, ModifyIndex: 7}}
+		stored[path] = &storedKey{Key: "p/" + path, Value: value, Flags: 3, ModifyIndex: 7}
 		if string(value) == "locked" {
 			stored[path].Session = "s1"
 		}

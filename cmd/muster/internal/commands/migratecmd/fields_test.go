@@ -12,7 +12,7 @@ import (
 
 func TestMigratedServiceIsComplete(t *testing.T) {
 	fieldtest.RoundTrip(t, func(s catalog.Service) catalog.Service {
-		written := newConsulRegistration(&health.Register{Registration: catalog.Registration{Service: &s}})
+		written := newConsulRegistration(&health.Register{Service: &s})
 		return *viaJSON[catalog.Service](t, viaJSON[consulService](t, written.Service).row(s.Node))
 	}, "Proxy") // mesh instances are not migrated
 }

@@ -158,7 +158,7 @@ func (h *host) changeFrom(old *host) nodeChange {
 	}
 	for _, id := range slices.Sorted(maps.Keys(differs)) {
 		if differs[id] {
-			change.register = append(change.register, health.Register{Registration: catalog.Registration{Node: h.node, Service: h.services[id]}, Checks: checks[id]})
+			change.register = append(change.register, health.Register{Node: h.node, Service: h.services[id], Checks: checks[id]})
 		}
 	}
 	for id := range old.services {

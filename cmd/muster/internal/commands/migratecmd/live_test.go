@@ -231,7 +231,7 @@ func startFollow(t *testing.T, p pair, out *clitest.Buffer) <-chan error {
 	if err := errors.Join(err, fromErr, toErr); err != nil {
 		t.Fatal(err)
 	}
-	m := &migrator{options: options{follow: true}, streams: cli.Streams{Out: out, Err: out}, consul: consul, muster: muster}
+	m := &migrator{follow: true, streams: cli.Streams{Out: out, Err: out}, consul: consul, muster: muster}
 	ended := make(chan error, 1)
 	go func(ctx context.Context) { ended <- m.runFollow(ctx, 30*time.Millisecond) }(t.Context())
 	return ended

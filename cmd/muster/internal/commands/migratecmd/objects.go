@@ -49,7 +49,7 @@ type objectSet struct {
 }
 
 func (s *objectSet) add(kind migration.Kind, id, name, unique string, write edit) *object {
-	o := &object{Object: migration.Object{Kind: kind, ID: id}, name: cmp.Or(name, id), unique: unique, write: write}
+	o := &object{Kind: kind, ID: id, name: cmp.Or(name, id), unique: unique, write: write}
 	s.all = append(s.all, o)
 	s.byID[o.Object], s.byUnique[migration.Object{Kind: kind, ID: unique}] = o, o
 	return o

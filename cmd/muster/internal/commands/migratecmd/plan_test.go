@@ -15,7 +15,7 @@ import (
 
 // sideWith returns a side on which the host "h" has the properties that words lists.
 func sideWith(isConsul bool, words string) *side {
-	s := &side{client: &client{isConsul: isConsul}, hosts: hosts{}, cluster: cluster{members: map[string]member{}}}
+	s := &side{client: &client{isConsul: isConsul}, hosts: hosts{}, members: map[string]member{}}
 	for word := range strings.FieldsSeq(words) {
 		switch word {
 		case "node":

@@ -58,7 +58,7 @@ resolver's answer with the agent's answer. If the answers differ, it reverts its
 			{Description: "Preview the changes for this host and its Docker containers", Line: "muster setup resolver -docker -dry-run"},
 			{Description: "Remove the configuration", Line: "muster setup resolver -undo"},
 		},
-		New: func() cli.Runner { return &runner{host: host{root: "/", run: runProgram, lookup: lookup}} },
+		New: func() cli.Runner { return &runner{root: "/", run: runProgram, lookup: lookup} },
 	}
 }
 

@@ -41,7 +41,7 @@ func TestExecReadsOneKeyAtATimeAfterARejection(t *testing.T) {
 		t.Fatal(err)
 	}
 	var out strings.Builder
-	nodes := &execNodes{Streams: cli.Streams{Out: &out, Err: io.Discard}, client: client, root: "job/", seen: map[string]bool{}, all: map[string]*execNode{}}
+	nodes := &execNodes{Out: &out, Err: io.Discard, client: client, root: "job/", seen: map[string]bool{}, all: map[string]*execNode{}}
 	nodes.concurrency.Store(cli.Concurrency)
 	if _, err := nodes.poll(&api.QueryOptions{}); err != nil {
 		t.Fatal(err)

@@ -66,7 +66,7 @@ func TestRetiringAClientUpdatesTheServers(t *testing.T) {
 
 func TestAgentTokenRotationUpdatesTheServers(t *testing.T) {
 	r := &tokenRotation{deployment: recordingHosts(t), client: answering(t, `{"AccessorID": "id"}`),
-		plannedToken: plannedToken{name: "agent/web", file: "cluster/agent.tokens/web.token"}}
+		name: "agent/web", file: "cluster/agent.tokens/web.token"}
 	var err error
 	if r.old, err = cli.ReadToken(r.file); err != nil {
 		t.Fatal(err)

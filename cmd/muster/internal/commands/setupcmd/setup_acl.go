@@ -149,16 +149,16 @@ func (r *setupACLRunner) report(streams cli.Streams, dir string, all, revoked []
 	if complete {
 		fmt.Fprintln(streams.Out, "All tokens exist.")
 	}
-	var flags string
+	var flags strings.Builder
 	for _, t := range revoked {
-		flags += "-restore=" + t.name + " "
+		flags.WriteString("-restore=" + t.name + " ")
 		fmt.Fprintf(streams.Err, "Warning: skipped %s: %v.\n%sIf it is no longer needed, delete the file.\n", t.file, errRevoked, t.revokedAdvice(dir))
 		if service, ok := strings.CutPrefix(t.name, "service/"); ok && slices.Contains(r.services, service) {
 			err = fmt.Errorf("the service %s has no valid token", service)
 		}
 	}
 	if len(revoked) > 1 {
-		fmt.Fprintf(streams.Err, "If all of them are missing only because a restored snapshot lacks them, run: muster setup acl %s%s\n", flags, shellQuote(dir))
+		fmt.Fprintf(streams.Err, "If all of them are missing only because a restored snapshot lacks them, run: muster setup acl %s%s\n", flags.String(), shellQuote(dir))
 	}
 	return err
 }

@@ -31,8 +31,7 @@ func readSnapshot[T any](path string, stdin io.Reader, read func(io.Reader) (sta
 	meta, content, err = read(file)
 	if err != nil {
 		what := "cannot be used: " + err.Error()
-		var fault *state.SnapshotFileFault
-		if errors.As(err, &fault) {
+		if fault, ok := errors.AsType[*state.SnapshotFileFault](err); ok {
 			what = fault.What
 		}
 		return meta, content, fmt.Errorf("the snapshot %s %s. %s", path, what, damagedHint)

@@ -51,7 +51,7 @@ func (j *job) run(stored *inventory, finish bool) (string, error) {
 		return "", errors.New("the target store is not empty and no import is in progress; an import needs an empty store")
 	}
 	if stored.state != nil && stored.state.Root != j.target.root {
-		_, err := (&imports.Step{State: imports.State{Root: j.target.root}}).Next(stored.state, false)
+		_, err := (&imports.Step{Root: j.target.root}).Next(stored.state, false)
 		return "", err
 	}
 	if err := j.recognize(stored); err != nil {

@@ -137,7 +137,7 @@ func (s *zooKeeperSource) fetch(path string) (*sourceNode, error) {
 	n, err := s.read(path)
 	if errors.Is(err, zk.ErrNoAuth) { // ephemeral znodes are skipped, so they may be unreadable
 		if found, stat, existsErr := s.client.Exists(path); existsErr == nil && found && stat.EphemeralOwner != 0 {
-			return &sourceNode{ImportedNode: znode.ImportedNode{Path: path, Stat: znode.Stat(*stat)}}, nil
+			return &sourceNode{Path: path, Stat: znode.Stat(*stat)}, nil
 		}
 	}
 	switch {
@@ -154,10 +154,10 @@ func (s *zooKeeperSource) read(path string) (*sourceNode, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &sourceNode{ImportedNode: znode.ImportedNode{Path: path, Data: data, Stat: znode.Stat(*stat)}}
+	n := &sourceNode{Path: path, Data: data, Stat: znode.Stat(*stat)}
 	acl, _, aclErr := s.client.GetACL(path)
 	for _, a := range acl {
-		n.ACL = append(n.ACL, znode.Grant{Perms: znode.Perm(a.Perms), Identity: znode.Identity{Scheme: a.Scheme, ID: a.ID}})
+		n.ACL = append(n.ACL, znode.Grant{Perms: znode.Perm(a.Perms), Scheme: a.Scheme, ID: a.ID})
 	}
 	var names []string
 	if stat.NumChildren > 0 {
