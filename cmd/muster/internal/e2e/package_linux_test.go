@@ -69,9 +69,12 @@ func TestPackageJoin(t *testing.T) {
 			t.Errorf("muster %s without sudo: %+v", command, got)
 		}
 	}
-	app.refuses(t, "sudo muster reload", "systemctl reload muster")
 	workstation.must(t, "scp cluster/client.secret app-1:")
-	app.refuses(t, "sudo muster setup join -node=clone client.secret", `belongs to the node "app-1"`)
+	for command, want := range map[string]string{"reload": "systemctl reload muster", "setup join -node=clone client.secret": `belongs to the node "app-1"`} {
+		if got := app.run("sudo muster " + command); got.Code == 0 || !strings.Contains(got.Err, want) {
+			t.Errorf("sudo muster %s: %+v, want an error with %q", command, got, want)
+		}
+	}
 }
 
 // A cluster with a certificate for each host is secure, and survives routine maintenance.
