@@ -360,3 +360,44 @@ func TestEntriesAreSentOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitingRequestsAreGathered(t *testing.T) {
+	after := func(previous uint64) received {
+		return received{&raft.AppendEntriesRequest{PrevLogEntry: previous, Entries: []*raft.Log{{Index: previous + 1}}}, 1}
+	}
+	waiting := make(chan received, 3)
+	for _, previous := range []uint64{2, 7, 8} {
+		waiting <- after(previous)
+	}
+	got := gatherRequests(after(1), waiting)
+	if len(got) != 2 || got[0].responses != 2 || got[1].responses != 2 || got[1].request.PrevLogEntry != 7 {
+		t.Errorf("got %+v", got)
+	}
+}
+
+// An early request continues the pipeline without a gap, and only after an entry of its own term.
+func TestEarlyRequest(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, leader := trio(t)
+		defer m.stop()
+		apply(t, leader.Node, 2)
+		term, last := leader.raft.CurrentTerm(), leader.raft.LastIndex()
+		for name, c := range map[string]struct {
+			term, last, lastTerm, first uint64
+			entries                     int
+		}{
+			"the next entry":              {term, last, term, last + 1, 1},
+			"two stored entries before":   {term, last - 2, term, last + 1, 3},
+			"a pipeline of another term":  {term - 1, last, term - 1, last + 1, 0},
+			"an entry of an earlier term": {term, last, term - 1, last + 1, 0},
+			"an entry that has been sent": {term, last + 1, term, last + 1, 0},
+			"a gap in the log":            {term, last, term, last + 2, 0},
+		} {
+			r := leader.log.request(&pipeline{term: c.term, last: c.last, lastTerm: c.lastTerm}, []*raft.Log{{Index: c.first, Term: term}})
+			if (r == nil) != (c.entries == 0) || r != nil && (len(r.Entries) != c.entries || r.Entries[0].Index != r.PrevLogEntry+1) {
+				t.Errorf("%s: got %+v, want %d entries", name, r, c.entries)
+			}
+		}
+	})
+}
