@@ -10,7 +10,7 @@ import (
 
 // announcer tells the cluster whether this agent's catalog entries are up to date, by calling
 // [Cluster.AnnounceSync] and [Cluster.AnnounceUnsynced]. If the node was marked as failed, the
-// leader returns it to discovery only after Synced. Otherwise clients could be sent to instances
+// leader returns it to discovery only after AnnounceSync. Otherwise clients could be sent to instances
 // that have failed in the meantime.
 //
 // The entries are outdated in two cases:
@@ -23,7 +23,7 @@ type announcer struct {
 
 	mu        sync.Mutex // guards the fields below, and serializes the callbacks
 	hasSynced bool       // the first full sync has ended
-	isCutOff  bool       // [Cluster.AnnounceUnsynced] was called, and Synced has not followed
+	isCutOff  bool       // [Cluster.AnnounceUnsynced] was called, and AnnounceSync has not followed
 	outageEnd time.Time  // the last time at which the servers seemed unreachable
 }
 
@@ -54,9 +54,9 @@ func (a *announcer) afterFullSync(err error) {
 
 // afterWrites calls [Cluster.AnnounceSync] when an agent that was cut off from the servers has
 // written the changes that it had missed. err is the result of the latest writes. If the servers
-// respond but do not accept those changes, it calls Synced anyway after [FullSyncInterval].
+// respond but do not accept those changes, it calls AnnounceSync anyway after [FullSyncInterval].
 //
-// It never calls Synced while the servers are unavailable. A flapping check would otherwise cause a
+// It never calls AnnounceSync while the servers are unavailable. A flapping check would otherwise cause a
 // gossip message at each status change.
 func (a *announcer) afterWrites(err error) {
 	a.mu.Lock()

@@ -51,14 +51,14 @@ func (c *Cluster) settings(a *Agent) string {
 	var text strings.Builder
 	text.WriteString("retry_interval = \"200ms\"\nautopilot { server_stabilization_time = \"500ms\" }\nretry_join = [")
 	for _, address := range c.Join {
-		text.WriteString(fmt.Sprintf("%q, ", address))
+		fmt.Fprintf(&text, "%q, ", address)
 	}
 	text.WriteString("]\n")
 	if a.Server {
-		text.WriteString(fmt.Sprintf("bootstrap_expect = %d\n", len(c.Servers)))
+		fmt.Fprintf(&text, "bootstrap_expect = %d\n", len(c.Servers))
 	}
 	if c.RaftMultiplier != 0 {
-		text.WriteString(fmt.Sprintf("performance { raft_multiplier = %d }\n", c.RaftMultiplier))
+		fmt.Fprintf(&text, "performance { raft_multiplier = %d }\n", c.RaftMultiplier)
 	}
 	return text.String() + c.HCL
 }

@@ -16,7 +16,8 @@ type Keyring interface{ ProvenKeys() [][]byte }
 
 // Outside calls servers that need not be in this agent's gossip pool, and may belong to any cluster.
 type Outside struct {
-	// Dialer opens the connection of each call, which sets the fields Servers and Keys.
+	// Dialer opens the connections. Its fields Servers and Keys are ignored, because each call has
+	// its own address and key.
 	Dialer  rpc.Dialer
 	Keyring Keyring
 }

@@ -292,3 +292,17 @@ func (d *Dir) Vanished() bool {
 
 // Raft returns the path of the directory for a server's Raft data.
 func (d *Dir) Raft() string { return filepath.Join(d.path, raftDir) }
+
+// TempFile creates a temporary file for a snapshot. If d is nil, because the agent has no data
+// directory, the file is in the system's directory for temporary files.
+func (d *Dir) TempFile() (*os.File, error) {
+	dir := ""
+	if d != nil {
+		dir = d.path
+	}
+	f, err := os.CreateTemp(dir, SnapshotFilePattern)
+	if err != nil {
+		return nil, fmt.Errorf("cannot create a temporary snapshot file: %w", err)
+	}
+	return f, nil
+}

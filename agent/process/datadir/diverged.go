@@ -2,7 +2,6 @@ package datadir
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -29,18 +28,4 @@ func (d *Dir) SaveDiverged(write func(io.Writer) error) (path string, err error)
 		return "", errors.Join(err, os.Remove(file.Name()))
 	}
 	return path, atomicfile.SyncFolder(d.path)
-}
-
-// TempFile creates a temporary file for a snapshot. If d is nil, because the agent has no data
-// directory, the file is in the system's directory for temporary files.
-func (d *Dir) TempFile() (*os.File, error) {
-	dir := ""
-	if d != nil {
-		dir = d.path
-	}
-	f, err := os.CreateTemp(dir, SnapshotFilePattern)
-	if err != nil {
-		return nil, fmt.Errorf("cannot create a temporary snapshot file: %w", err)
-	}
-	return f, nil
 }

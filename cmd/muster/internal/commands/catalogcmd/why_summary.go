@@ -61,7 +61,7 @@ func onFailedHost(in *client.Instance) bool {
 // that check outputs that differ only in addresses or times get the same key.
 func causeOf(in *client.Instance) string {
 	var cause strings.Builder
-	cause.WriteString(fmt.Sprint(len(in.Drains) > 0, in.Traffic != nil && in.Traffic.Drained, in.Starting))
+	fmt.Fprint(&cause, len(in.Drains) > 0, in.Traffic != nil && in.Traffic.Drained, in.Starting)
 	for _, c := range in.Checks {
 		if c.Status != "passing" {
 			cause.WriteString(strings.Join(strings.FieldsFunc(fmt.Sprintln(c.Scope, c.Type, c.Status, c.Notes, c.Output), unicode.IsDigit), ""))
