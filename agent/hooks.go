@@ -11,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/local/portwatch"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/sys/vfs"
 )
@@ -25,8 +26,8 @@ type Network struct {
 	GossipAddr netip.AddrPort
 	// Dial opens connections to server ports. Nil uses plain TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// DialCheck opens the connections of health checks. It may be nil.
-	DialCheck func(ctx context.Context, network, address string) (net.Conn, error)
+	// CheckNetwork opens the connections of health checks. It may be nil.
+	CheckNetwork check.Network
 	// Host lists the host's listening sockets, which health checks watch to notice that a service's
 	// port has closed. If it is nil, the agent asks the kernel.
 	Host portwatch.Host

@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"crypto/tls"
-	"net"
 	"net/netip"
 	"slices"
 
@@ -23,15 +21,11 @@ import (
 // because a reload can set shared_node.
 func newSharedMember(p *process, n *identity, servers *forward.Store, r *replica.Store, st *store.Store, own *local.Registry) *sharednode.Member {
 	c, logger := p.config, p.componentLogger("shared_node")
-	// Set CurrentTLS even if checks have no TLS configuration. With CurrentTLS set, a check creates
-	// a new network client for each execution, instead of keeping one in memory between executions.
-	options := check.Options{CurrentTLS: func() *tls.Config { return nil }, OutputMaxSize: c.CheckOutputMaxSize, Dial: p.network.DialCheck, Logger: logger}
-	if c.AgentTLSForChecks {
-		options.CurrentTLS = n.certs.Checks
+	options := check.Options{
+		Guard: &sharednode.Guard{Address: c.AdvertiseAddr, Listeners: listenAddrs(c), Settings: &p.reload.running},
+		Certs: checkCerts(c, n), Network: p.network.CheckNetwork, Ports: p.listeners, Prober: p.prober,
+		OutputMaxSize: c.CheckOutputMaxSize, Logger: logger,
 	}
-	guard := &sharednode.Guard{Address: c.AdvertiseAddr, Listeners: listenAddrs(c), Interfaces: net.InterfaceAddrs, Settings: &p.reload.running}
-	options.Permit = guard.Permit
-	options.Ports, options.Prober = p.listeners, p.prober
 	return sharednode.New(sharednode.Config{
 		Settings: &p.reload.running, Self: shared.Member{ID: n.id, Name: c.NodeName}, Address: c.AdvertiseAddr,
 		Own: own, Replica: r, Store: st, Servers: servers, Enforcer: n.access.rights, Tokens: n.access.tokens,

@@ -81,7 +81,7 @@ func TestContainerSurvivesARestart(t *testing.T) {
 		h.hanging.Store(true)
 		for range 2 {
 			h.stop()
-			r, err := newRegistry(Config{Node: testNode, DataDir: h.folder, DialCheck: h.dial, Logger: slog.New(slog.DiscardHandler)})
+			r, err := newRegistry(Config{Node: testNode, DataDir: h.folder, Network: dialFunc(h.dial), Logger: slog.New(slog.DiscardHandler)})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -151,7 +151,7 @@ func (f filesOnly) Deregister(ctx context.Context, o mvcc.WriteOptions, d *catal
 func TestContainerIsRemovedWithTheTokenThatRegisteredIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat := filesOnly{fakeCatalog: newFakeCatalog()}
-		r := open(t, Config{Tokens: cat, DialCheck: new(targets).dial})
+		r := open(t, Config{Tokens: cat, Network: dialFunc(new(targets).dial)})
 		defer running(r, cat)()
 		step := func(err error, want string) {
 			t.Helper()

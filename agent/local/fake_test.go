@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -249,7 +250,15 @@ func newRegistry(cfg Config) (*Registry, error) {
 	var fake localtest.Agent
 	cfg.Pool, cfg.Cluster = cmp.Or[Pool](cfg.Pool, fake), cmp.Or[Cluster](cfg.Cluster, fake)
 	cfg.Memory, cfg.Metrics = cmp.Or[Memory](cfg.Memory, fake), cmp.Or[Metrics](cfg.Metrics, fake)
+	cfg.Ports, cfg.Prober = cmp.Or[check.PortWatcher](cfg.Ports, fake), fake
 	return New(cfg)
+}
+
+// dialFunc is a [check.Network].
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
+func (f dialFunc) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	return f(ctx, network, address)
 }
 
 type fixedLimit memory.Limit

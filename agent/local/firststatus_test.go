@@ -193,7 +193,7 @@ func TestRestartDoesNotOverloadACommonTarget(t *testing.T) {
 			conn, peer := net.Pipe()
 			return conn, peer.Close()
 		}
-		r := open(t, Config{DialCheck: dial, Logger: slog.New(slog.DiscardHandler), Metrics: onRun{do: func(_ string, status health.Status, _ time.Duration) {
+		r := open(t, Config{Network: dialFunc(dial), Logger: slog.New(slog.DiscardHandler), Metrics: onRun{do: func(_ string, status health.Status, _ time.Duration) {
 			expect(t, "a run", string(status), "passing")
 		}}})
 		service := web("web-1")

@@ -222,7 +222,7 @@ func (unsyncedFile) Sync() error { return nil }
 
 func (w *scene) restart() {
 	w.stop()
-	r, err := newRegistry(Config{Node: testNode, DataDir: w.folder, Disk: unsyncedDisk{}, BootID: fmt.Sprint(w.boot), DialCheck: w.dial, Ports: w, Metrics: onRun{do: w.ran},
+	r, err := newRegistry(Config{Node: testNode, DataDir: w.folder, Disk: unsyncedDisk{}, BootID: fmt.Sprint(w.boot), Network: dialFunc(w.dial), Ports: w, Metrics: onRun{do: w.ran},
 		Logger: slog.New(slog.DiscardHandler)})
 	w.must(err)
 	w.must(r.Load(w.files(), nil))

@@ -39,7 +39,7 @@ func (h *host) start(t *testing.T, boot string) *Registry {
 	h.catalog.wrote()
 	started := time.Now()
 	time.Sleep(h.loadTime)
-	r, err := newRegistry(Config{Node: testNode, Started: started, DataDir: h.folder, DialCheck: h.dial, Logger: slog.New(slog.DiscardHandler)})
+	r, err := newRegistry(Config{Node: testNode, Started: started, DataDir: h.folder, Network: dialFunc(h.dial), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,10 +3,8 @@ package local
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"log/slog"
 	"maps"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -63,16 +61,15 @@ type Config struct {
 	// KeepForeign preserves catalog entries that other writers created under this node. By default
 	// they are removed, as clients expect. They are logged in either case.
 	KeepForeign bool
-	// CheckTLS returns the base TLS configuration for checks, or nil; see [check.Options]. The field
-	// is nil unless enable_agent_tls_for_checks is set.
-	CheckTLS func() *tls.Config
-	// DialCheck, if it is set, opens the connections of checks, for tests.
-	DialCheck func(ctx context.Context, network, address string) (net.Conn, error)
+	// Certs is nil unless enable_agent_tls_for_checks is set.
+	Certs check.Certs
+	// Network, if it is set, opens the connections of checks, for tests.
+	Network check.Network
 	// Ports reports when a listening socket on this host closes or opens, so that the checks of
-	// that port can run early. It may be nil.
+	// that port can run early.
 	Ports check.PortWatcher
 	// Prober reports when a port in another container closes or opens, so that the checks of that
-	// port can run early. It may be nil.
+	// port can run early.
 	Prober  check.PortProber
 	Pool    Pool
 	Cluster Cluster

@@ -83,7 +83,7 @@ func TestFirstRunsAreSpread(t *testing.T) {
 		{"separate registrations", 600, 3, 500, false, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := open(t, Config{EnableScriptChecks: true, DialCheck: new(targets).dial})
+			r := open(t, Config{EnableScriptChecks: true, Network: dialFunc(new(targets).dial)})
 			defer running(r, newFakeCatalog())()
 			synctest.Wait()
 			var all []check.Definition
@@ -113,7 +113,7 @@ func TestFirstRunsAreSpread(t *testing.T) {
 func TestEarlierChecksDelayNoLaterOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var apps targets
-		r := open(t, Config{DialCheck: apps.dial})
+		r := open(t, Config{Network: dialFunc(apps.dial)})
 		defer running(r, newFakeCatalog())()
 		for n := range 20 {
 			add(t, r, web(fmt.Sprint("web-", n), rarely(n+1)))
@@ -154,7 +154,7 @@ func TestWhichChecksRunEarly(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var apps targets
-			r := open(t, Config{DialCheck: apps.dial})
+			r := open(t, Config{Network: dialFunc(apps.dial)})
 			if c.before != nil {
 				c.before(t, r)
 			}
@@ -175,7 +175,7 @@ func TestWhichChecksRunEarly(t *testing.T) {
 func TestRegisteringAgainRetriesACriticalCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var apps targets
-		r := open(t, Config{DialCheck: apps.dial})
+		r := open(t, Config{Network: dialFunc(apps.dial)})
 		defer running(r, newFakeCatalog())()
 		add(t, r, web("web-1", rarely(1)))
 		settle(10 * time.Minute)
@@ -196,7 +196,7 @@ func TestRemovalWaitsForAResult(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var apps targets
 			apps.hanging.Store(true)
-			r := open(t, Config{DialCheck: apps.dial})
+			r := open(t, Config{Network: dialFunc(apps.dial)})
 			defer running(r, newFakeCatalog())()
 			synctest.Wait()
 			d := rarely(1)

@@ -32,7 +32,7 @@ func configured(t *testing.T, folder string, services ...check.Registration) *Re
 		conn, peer := net.Pipe()
 		return conn, peer.Close()
 	}
-	r, err := newRegistry(Config{Node: testNode, DataDir: folder, DialCheck: dial, Logger: slog.New(slog.DiscardHandler)})
+	r, err := newRegistry(Config{Node: testNode, DataDir: folder, Network: dialFunc(dial), Logger: slog.New(slog.DiscardHandler)})
 	if err == nil {
 		err = r.Load(services, nil)
 	}

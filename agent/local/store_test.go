@@ -103,7 +103,7 @@ func TestRestartKeepsStatus(t *testing.T) {
 		folder := t.TempDir()
 		var apps targets
 		apps.listening.Store(true)
-		r := open(t, Config{DataDir: folder, DialCheck: apps.dial})
+		r := open(t, Config{DataDir: folder, Network: dialFunc(apps.dial)})
 		probe := func(id string, status health.Status) check.Definition {
 			return check.Definition{ID: id, TCP: "127.0.0.1:1", Interval: 1e6 * time.Hour, Status: status}
 		}

@@ -61,7 +61,7 @@ func TestAliasFailures(t *testing.T) {
 		}
 		since := func() string { return time.Since(began).String() }
 		replace(func(context.Context) (TargetState, error) { return TargetState{}, errors.New("no route") })
-		r, err := Start(Definition{AliasNode: "n1"}, Options{
+		r, err := startCheck(Definition{AliasNode: "n1"}, Options{
 			Alias: targetFunc(func(ctx context.Context) (TargetState, error) {
 				mu.Lock()
 				asked = append(asked, since())
@@ -69,11 +69,11 @@ func TestAliasFailures(t *testing.T) {
 				mu.Unlock()
 				return f(ctx)
 			}),
-			Notify: func(s health.Status, output string) {
+			Observer: observer{notify: func(s health.Status, output string) {
 				mu.Lock()
 				defer mu.Unlock()
 				said = append(said, fmt.Sprint(since(), " ", s, " ", output))
-			},
+			}},
 		})
 		if err != nil {
 			t.Fatal(err)

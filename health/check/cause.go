@@ -17,7 +17,7 @@ import (
 
 // A cause classifies why a check is not passing, such as "timeout" or "HTTP 503". It omits the
 // details that vary between runs, such as ports, times and response bodies. Causes are used only to
-// notice that a check now fails for a different reason; see [Options.CauseChanged].
+// notice that a check now fails for a different reason; see [Observer.CauseChanged].
 type cause string
 
 const (
@@ -47,14 +47,12 @@ func causeOf(err error) cause {
 	return cause(fmt.Sprintf("%T", err))
 }
 
-// publisher passes the results of one check to the callbacks in [Options].
+// publisher passes the results of one check to its [Observer].
 type publisher struct {
-	notify       func(health.Status, string)
-	tolerated    func(health.Status, string) // may be nil
-	causeChanged func()                      // may be nil
+	observer Observer
 
 	// status and cause are those of the last result. pending is set if the cause has changed, but
-	// the rate limiter has not yet allowed the call of causeChanged.
+	// the rate limiter has not yet allowed the call of CauseChanged.
 	status  health.Status
 	cause   cause
 	pending bool
@@ -62,21 +60,17 @@ type publisher struct {
 }
 
 func (o *Options) publisher() *publisher {
-	return &publisher{notify: o.Notify, tolerated: o.NotifyTolerated, causeChanged: o.CauseChanged, status: o.Status}
+	return &publisher{observer: o.Observer, status: o.Status}
 }
 
-// publish passes a result to the callbacks. It must not be called concurrently.
+// publish passes a result to the observer. It must not be called concurrently.
 func (p *publisher) publish(r result) {
-	if r.tolerated && p.tolerated != nil {
-		p.tolerated(r.status, r.output)
-	} else {
-		p.notify(r.status, r.output)
-	}
+	p.observer.Notify(r.status, r.output, r.tolerated)
 	// Report a new cause only if the status is unchanged. After a status change, the agent writes
 	// the output to the catalog at once anyway.
 	p.pending = r.status == p.status && r.status != health.Passing && (p.pending || r.cause != p.cause)
 	p.status, p.cause = r.status, r.cause
-	if !p.pending || p.causeChanged == nil {
+	if !p.pending {
 		return
 	}
 	if p.limit == nil {
@@ -84,6 +78,6 @@ func (p *publisher) publish(r result) {
 	}
 	if p.limit.Allow() {
 		p.pending = false
-		p.causeChanged()
+		p.observer.CauseChanged()
 	}
 }

@@ -43,7 +43,7 @@ func expectDistinctCauses(t *testing.T, checks map[string]Definition) {
 	}
 	seen := map[cause]string{}
 	for about, d := range checks {
-		probe, err := (&Options{Dial: dial}).checker(&d, DefaultOutputMaxSize, nil)
+		probe, err := (&Options{Network: dialFunc(dial)}).checker(&d, DefaultOutputMaxSize, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -142,7 +142,7 @@ func TestChangesOfCause(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			got := []byte(strings.Repeat("-", len(c.runs)))
 			var run int
-			p := (&Options{Status: c.initial, Notify: func(health.Status, string) {}, CauseChanged: func() { got[run] = '!' }}).publisher()
+			p := (&Options{Status: c.initial, Observer: observer{causeChanged: func() { got[run] = '!' }}}).publisher()
 			for run = range len(c.runs) {
 				r := result{status: health.Critical, cause: cause(c.runs[run : run+1])}
 				if c.runs[run] <= '9' {

@@ -34,8 +34,8 @@ func TestPermitPrecedesEveryDial(t *testing.T) {
 		for _, refusal := range []error{nil, errNotPermitted} {
 			var asked, dialed atomic.Bool
 			status := Once(t.Context(), d, Options{
-				Permit: func(to Destination) error { asked.Store(to == want); return refusal },
-				Dial:   func(context.Context, string, string) (net.Conn, error) { dialed.Store(true); return nil, net.ErrClosed },
+				Guard:   permitFunc(func(to Destination) error { asked.Store(to == want); return refusal }),
+				Network: dialFunc(func(context.Context, string, string) (net.Conn, error) { dialed.Store(true); return nil, net.ErrClosed }),
 			})
 			if status != health.Critical || !asked.Load() || dialed.Load() != (refusal == nil) {
 				t.Errorf("check %d with the refusal %v is %s; asked: %t, dialed: %t", i, refusal, status, asked.Load(), dialed.Load())
@@ -51,13 +51,13 @@ func TestPermitSeesRedirects(t *testing.T) {
 		probe := newHTTPChecker(&Definition{HTTP: "http://192.0.2.1/", Interval: MinInterval}, nil, 4096)
 		probe.client.Transport.(guardedTransport).Proxy = http.ProxyURL(proxy)
 		status, output := run(t, &dialingChecker{probe, dialer{
-			permit: func(to Destination) error {
+			guard: permitFunc(func(to Destination) error {
 				if asked = append(asked, fmt.Sprint(to.Addr, to.Redirected)); len(asked) > 3 {
 					return errNotPermitted
 				}
 				return nil
-			},
-			fake: func(context.Context, string, string) (net.Conn, error) {
+			}),
+			fake: dialFunc(func(context.Context, string, string) (net.Conn, error) {
 				client, server := net.Pipe()
 				location := locations[0]
 				locations = append(locations[1:], location)
@@ -67,7 +67,7 @@ func TestPermitSeesRedirects(t *testing.T) {
 					fmt.Fprintf(server, "HTTP/1.1 302 Found\r\nLocation: %s\r\n\r\n", location)
 				}()
 				return client, nil
-			},
+			}),
 		}}, plenty)
 		want := []string{"192.0.2.1:80 false", "192.0.2.1:80 false", "192.0.2.2:80 true", "192.0.2.3:80 true"}
 		if status != health.Critical || !slices.Equal(asked, want) {
@@ -84,7 +84,7 @@ func TestPermitSeesResolvedAddresses(t *testing.T) {
 	defer l.Close()
 	own := netip.MustParseAddrPort(l.Addr().String())
 	var seen netip.AddrPort
-	d := dialer{permit: func(to Destination) error { seen = to.Addr; return nil }}
+	d := dialer{guard: permitFunc(func(to Destination) error { seen = to.Addr; return nil })}
 	conn, err := d.dial(t.Context(), "tcp4", fmt.Sprint("localhost:", own.Port()))
 	if err != nil {
 		t.Fatal(err)
@@ -110,14 +110,14 @@ func TestPermitSeesHostHeaderThatProxyDials(t *testing.T) {
 		}
 		refused, dialed := "", false
 		run(t, &dialingChecker{probe, dialer{
-			permit: func(to Destination) error {
+			guard: permitFunc(func(to Destination) error {
 				if to.Addr.Addr().String() == "192.0.2.1" {
 					return nil
 				}
 				refused = to.Addr.String()
 				return errNotPermitted
-			},
-			fake: func(context.Context, string, string) (net.Conn, error) { dialed = true; return nil, net.ErrClosed },
+			}),
+			fake: dialFunc(func(context.Context, string, string) (net.Conn, error) { dialed = true; return nil, net.ErrClosed }),
 		}}, plenty)
 		if refused != c.refused || dialed != (c.refused == "") {
 			t.Errorf("%+v: refused %q, dialed: %t", c, refused, dialed)
@@ -133,7 +133,7 @@ func TestSharedChecksMarkEveryRequest(t *testing.T) {
 		}
 	}))
 	defer site.Close()
-	shared := Options{Permit: func(Destination) error { return nil }}
+	shared := Options{Guard: permitFunc(func(Destination) error { return nil })}
 	d := Definition{HTTP: site.URL, Interval: MinInterval}
 	Once(t.Context(), d, Options{})
 	if first, second := <-requests, <-requests; FromSharedNode(first) || FromSharedNode(second) {

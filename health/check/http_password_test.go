@@ -15,10 +15,10 @@ import (
 // failedOutput runs a check on a network where no name resolves, and returns its output.
 func failedOutput(t *testing.T, d Definition) string {
 	t.Helper()
-	o := Options{Dial: func(_ context.Context, _, address string) (net.Conn, error) {
+	o := Options{Network: dialFunc(func(_ context.Context, _, address string) (net.Conn, error) {
 		host, _, _ := net.SplitHostPort(address)
 		return nil, &net.DNSError{Name: host, Err: "no such host"}
-	}}
+	})}
 	c, err := o.checker(&d, DefaultOutputMaxSize, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -168,8 +168,8 @@ func TestChecksFollowTheAgentsCA(t *testing.T) {
 	roots, results := x509.NewCertPool(), make(chan health.Status, 100)
 	var current atomic.Pointer[tls.Config]
 	current.Store(&tls.Config{RootCAs: x509.NewCertPool()})
-	runner, err := Start(Definition{HTTP: server.URL, Interval: MinInterval}, Options{
-		CurrentTLS: current.Load, FirstWithin: 1, Notify: func(status health.Status, _ string) { results <- status },
+	runner, err := startCheck(Definition{HTTP: server.URL, Interval: MinInterval}, Options{
+		Certs: certsFunc(current.Load), FirstWithin: 1, Observer: observer{notify: func(status health.Status, _ string) { results <- status }},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -345,7 +345,7 @@ func TestOSService(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "need systemd, which is not running on this host") {
 			t.Errorf("without systemd: %v", err)
 		}
-		if _, err := Start(Definition{OSService: "x", Interval: time.Second}, Options{Logger: slog.New(slog.DiscardHandler)}); err == nil {
+		if _, err := startCheck(Definition{OSService: "x", Interval: time.Second}, Options{Logger: slog.New(slog.DiscardHandler)}); err == nil {
 			t.Error("a check of a service was started without systemd")
 		}
 	}

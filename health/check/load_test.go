@@ -181,14 +181,13 @@ func TestRan(t *testing.T) {
 	var ran atomic.Int64
 	peer := listen(t, func(net.Conn) {})
 	d := Definition{TCP: peer.address, Interval: time.Second}
-	p, err := Start(d, Options{
-		Notify: func(health.Status, string) {},
-		Ran: func(status health.Status, took time.Duration) {
+	p, err := startCheck(d, Options{
+		Observer: observer{ran: func(status health.Status, took time.Duration) {
 			if status != health.Passing || took <= 0 {
 				t.Errorf("a run gave %s after %s", status, took)
 			}
 			ran.Add(1)
-		},
+		}},
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {

@@ -12,8 +12,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/muster-sd/muster/health"
 )
 
 func TestLostPort(t *testing.T) {
@@ -53,15 +51,15 @@ func TestLostPort(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var step atomic.Value
 			step.Store("timeout")
-			r, err := Start(Definition{TCP: target.String(), Interval: time.Second}, Options{
-				HasRun: strings.HasPrefix(steps, "known"), Notify: func(health.Status, string) {}, Logger: slog.New(slog.DiscardHandler),
-				Dial: func(context.Context, string, string) (net.Conn, error) {
+			r, err := startCheck(Definition{TCP: target.String(), Interval: time.Second}, Options{
+				HasRun: strings.HasPrefix(steps, "known"), Observer: observer{}, Logger: slog.New(slog.DiscardHandler),
+				Network: dialFunc(func(context.Context, string, string) (net.Conn, error) {
 					if err := outcomes[step.Load().(string)]; err != nil {
 						return nil, err
 					}
 					conn, peer := net.Pipe()
 					return conn, peer.Close()
-				},
+				}),
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -38,8 +38,8 @@ func (s *slowStarter) dial(context.Context, string, string) (net.Conn, error) {
 // start runs a check of the target until the test ends. Its first run follows at once.
 func (s *slowStarter) start(t *testing.T, d Definition, starting bool) *Runner {
 	d.TCP, s.began = "192.0.2.1:80", time.Now()
-	r, err := Start(d, Options{
-		FirstWithin: 1, Starting: starting, Dial: s.dial, Notify: func(health.Status, string) {}, Logger: slog.New(slog.DiscardHandler),
+	r, err := startCheck(d, Options{
+		FirstWithin: 1, Starting: starting, Network: dialFunc(s.dial), Observer: observer{}, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -152,12 +152,19 @@ func TestCommandsAreNotRetried(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d.Interval = time.Hour
-			runs := make(chan struct{}, 100)
-			r, err := Start(d, Options{FirstWithin: 1, Starting: true, Throttle: func(context.Context, func()) { runs <- struct{}{} }})
+			runs, replaced := make(chan struct{}, 100), make(chan struct{})
+			// The queue holds back the first run until a fake has replaced the command.
+			queue := queueFunc(func(ctx context.Context, run func(context.Context) bool) func() {
+				go func() { <-replaced; run(ctx) }()
+				return func() {}
+			})
+			r, err := startCheck(d, Options{FirstWithin: 1, Starting: true, Observer: observer{}, Queue: queue})
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer r.Stop()
+			r.poll.probe = probeFunc(func(context.Context) (health.Status, string) { runs <- struct{}{}; return health.Critical, "" })
+			close(replaced)
 			time.Sleep(10 * time.Second)
 			r.Restarting()
 			time.Sleep(19 * time.Second)

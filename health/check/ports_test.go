@@ -84,7 +84,7 @@ func startPortStory(t *testing.T, d Definition, firstWithin time.Duration) *port
 	s := &portStory{began: time.Now(), ready: true}
 	d.TCP = "127.0.0.1:80"
 	d.Interval = 1000 * time.Second
-	r, err := Start(d, Options{FirstWithin: firstWithin, Ports: s, Dial: s.dial, Notify: s.notify, Logger: slog.New(slog.DiscardHandler)})
+	r, err := startCheck(d, Options{FirstWithin: firstWithin, Ports: s, Network: dialFunc(s.dial), Observer: observer{notify: s.notify}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -318,9 +318,9 @@ func TestEarlyRunWaitsInTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &portStory{began: time.Now(), ready: true}
 		queued := make(chan func(context.Context) bool, 2)
-		r, err := Start(Definition{TCP: "127.0.0.1:80", Interval: time.Hour}, Options{
-			FirstWithin: 1, Ports: s, Dial: s.dial, Notify: s.notify,
-			Queue: func(_ context.Context, run func(context.Context) bool) func() { queued <- run; return func() {} },
+		r, err := startCheck(Definition{TCP: "127.0.0.1:80", Interval: time.Hour}, Options{
+			FirstWithin: 1, Ports: s, Network: dialFunc(s.dial), Observer: observer{notify: s.notify},
+			Queue: queueFunc(func(_ context.Context, run func(context.Context) bool) func() { queued <- run; return func() {} }),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -359,9 +359,12 @@ func TestWatchedAddresses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ports, atStart, ran := new(fakePorts), make(chan []netip.AddrPort), make(chan struct{}, 1)
 			c.d.Interval = time.Hour
-			r, err := Start(c.d, Options{
-				FirstWithin: 1, Ports: ports, Notify: func(health.Status, string) { ran <- struct{}{} },
-				Throttle: func(_ context.Context, run func()) { atStart <- ports.watched(); run() },
+			r, err := startCheck(c.d, Options{
+				FirstWithin: 1, Ports: ports, Observer: observer{notify: func(health.Status, string) { ran <- struct{}{} }},
+				Queue: queueFunc(func(ctx context.Context, run func(context.Context) bool) func() {
+					go func() { atStart <- ports.watched(); run(ctx) }()
+					return func() {}
+				}),
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -39,7 +39,7 @@ func (f *portFollower) recordConnection(remote net.Addr) {
 // longer resolves. The caller must not hold p.mu.
 func (p *poller) probeConnected(succeeded bool) {
 	f := p.ports
-	if f == nil || f.prober == nil {
+	if f == nil {
 		return
 	}
 	f.dialedMu.Lock()

@@ -70,14 +70,14 @@ func (c *container) dial(_ context.Context, _, address string) (net.Conn, error)
 	return remoteConn{conn, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(remote))}, nil
 }
 
-func (c *container) start(t *testing.T, url string, permit func(Destination) error) *Runner {
-	r, err := Start(Definition{HTTP: url, Interval: time.Hour}, Options{
-		FirstWithin: 1, Prober: c, Dial: c.dial, Permit: permit, Logger: slog.New(slog.DiscardHandler),
-		Notify: func(status health.Status, _ string) {
+func (c *container) start(t *testing.T, url string, guard Guard) *Runner {
+	r, err := startCheck(Definition{HTTP: url, Interval: time.Hour}, Options{
+		FirstWithin: 1, Prober: c, Network: dialFunc(c.dial), Guard: guard, Logger: slog.New(slog.DiscardHandler),
+		Observer: observer{notify: func(status health.Status, _ string) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.result = status
-		},
+		}},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -137,14 +137,14 @@ func TestCheckProbesWhereItHasSucceeded(t *testing.T) {
 func TestProbeFollowsPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &container{address: "192.0.2.2:80", status: 200, denied: true}
-		c.start(t, "http://192.0.2.2/", func(Destination) error {
+		c.start(t, "http://192.0.2.2/", permitFunc(func(Destination) error {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			if c.denied {
 				return errNotPermitted
 			}
 			return nil
-		})
+		}))
 		c.expect(t, time.Second, "critical")
 		c.set(func() { c.denied = false })
 		c.expect(t, time.Hour, "passing 192.0.2.2:80")

@@ -72,7 +72,7 @@ func TestRecheckStartsNoCommand(t *testing.T) {
 
 func TestRecheckTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, err := Start(Definition{TTL: time.Minute}, Options{Notify: func(health.Status, string) {}, Logger: slog.New(slog.DiscardHandler)})
+		r, err := startCheck(Definition{TTL: time.Minute}, Options{Observer: observer{}, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -47,7 +47,7 @@ func TestScheduleIsKnown(t *testing.T) {
 func TestScheduleOfTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const life = 10 * time.Second
-		r, err := Start(Definition{TTL: life}, Options{Notify: func(health.Status, string) {}})
+		r, err := startCheck(Definition{TTL: life}, Options{Observer: observer{}})
 		if err != nil {
 			t.Fatal(err)
 		}

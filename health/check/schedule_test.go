@@ -20,7 +20,7 @@ func (f probeFunc) check(ctx context.Context) result {
 }
 
 // discard returns a publisher that drops the results.
-func discard() *publisher { return &publisher{notify: func(health.Status, string) {}} }
+func discard() *publisher { return &publisher{observer: observer{}} }
 
 // start starts p and returns a function that stops it.
 func start(p *poller) (stop func()) {
@@ -69,7 +69,7 @@ func TestSchedule(t *testing.T) {
 func TestStopEndsRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &poller{interval: time.Second, timeout: time.Minute}
-		p.results = &publisher{notify: func(s health.Status, _ string) { t.Errorf("notified of %s by a run that was stopped", s) }}
+		p.results = &publisher{observer: observer{notify: func(s health.Status, _ string) { t.Errorf("notified of %s by a run that was stopped", s) }}}
 		ended := false
 		p.probe = probeFunc(func(ctx context.Context) (health.Status, string) {
 			<-ctx.Done()
@@ -163,10 +163,10 @@ func TestTTL(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			var got []event
-			r, err := Start(Definition{TTL: 10 * time.Second, OutputMaxSize: 10}, Options{
-				Output: c.last,
-				Notify: func(s health.Status, output string) { got = append(got, event{time.Since(began), s, output}) },
-				Logger: slog.New(slog.DiscardHandler),
+			r, err := startCheck(Definition{TTL: 10 * time.Second, OutputMaxSize: 10}, Options{
+				Output:   c.last,
+				Observer: observer{notify: func(s health.Status, output string) { got = append(got, event{time.Since(began), s, output}) }},
+				Logger:   slog.New(slog.DiscardHandler),
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -196,8 +196,8 @@ func TestTTL(t *testing.T) {
 
 func TestTTLStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, err := Start(Definition{TTL: time.Second}, Options{
-			Notify: func(health.Status, string) { t.Error("a stopped check expired") },
+		r, err := startCheck(Definition{TTL: time.Second}, Options{
+			Observer: observer{notify: func(health.Status, string) { t.Error("a stopped check expired") }},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -209,11 +209,11 @@ func TestTTLStopped(t *testing.T) {
 }
 
 func TestStart(t *testing.T) {
-	silent := Options{Notify: func(health.Status, string) {}, Logger: slog.New(slog.DiscardHandler)}
-	if _, err := Start(Definition{Interval: time.Second}, silent); err == nil || err.Error() != "check kind  is not supported" {
+	silent := Options{Observer: observer{}, Logger: slog.New(slog.DiscardHandler)}
+	if _, err := startCheck(Definition{Interval: time.Second}, silent); err == nil || err.Error() != "check kind  is not supported" {
 		t.Errorf("no kind: got %v", err)
 	}
-	r, err := Start(Definition{TCP: "127.0.0.1:1", Interval: time.Hour}, silent)
+	r, err := startCheck(Definition{TCP: "127.0.0.1:1", Interval: time.Hour}, silent)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -226,8 +226,8 @@ func TestStart(t *testing.T) {
 
 func TestShortInterval(t *testing.T) {
 	var log strings.Builder
-	r, err := Start(Definition{ID: "quick", TCP: "127.0.0.1:1", Interval: 10 * time.Millisecond},
-		Options{Notify: func(health.Status, string) {}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	r, err := startCheck(Definition{ID: "quick", TCP: "127.0.0.1:1", Interval: 10 * time.Millisecond},
+		Options{Observer: observer{}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -135,9 +135,9 @@ func TestScriptTimeout(t *testing.T) {
 func TestScriptStopped(t *testing.T) {
 	mine := newChild(t)
 	d := shell(mine.spawn() + "wait")
-	r, err := Start(d, Options{
-		Notify: func(s health.Status, output string) { t.Errorf("a run that was stopped said %s, %q", s, output) },
-		Logger: slog.New(slog.DiscardHandler),
+	r, err := startCheck(d, Options{
+		Observer: observer{notify: func(s health.Status, output string) { t.Errorf("a run that was stopped said %s, %q", s, output) }},
+		Logger:   slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +171,7 @@ func TestScriptTimeoutCountsAtOnce(t *testing.T) {
 		var got []health.Status
 		p := &poller{
 			interval: time.Second, timeout: time.Second, thresholds: newThresholds(&Definition{FailuresBeforeCritical: 3, FailuresBeforeWarning: 3}),
-			results: &publisher{notify: func(s health.Status, _ string) { got = append(got, s) }},
+			results: &publisher{observer: observer{notify: func(s health.Status, _ string) { got = append(got, s) }}},
 			probe:   &script{results},
 		}
 		stop := start(p)

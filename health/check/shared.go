@@ -8,7 +8,7 @@ import (
 )
 
 // SharedHeader marks each HTTP request of a shared node's check, which is a check that runs with
-// [Options.Permit]. The check's author chooses the request and reads the response, but must not
+// a [Guard]. The check's author chooses the request and reads the response, but must not
 // gain the servers' access to the network. Muster's APIs therefore refuse a marked request, at
 // whichever address and through whichever proxy it arrives.
 const SharedHeader = "X-Muster-Shared-Check"

@@ -22,7 +22,7 @@ func TestUDPTriesEachAddress(t *testing.T) {
 		}()
 		return conn, nil
 	}
-	ctx, c := context.WithValue(t.Context(), dialerKey{}, dialer{fake: fake}), udpChecker{address: "host:53", limit: 100}
+	ctx, c := context.WithValue(t.Context(), dialerKey{}, dialer{fake: dialFunc(fake)}), udpChecker{address: "host:53", limit: 100}
 	for hosts, want := range map[string]string{
 		"closed unroutable open closed": "UDP connect host:53: Success",
 		"unroutable closed unroutable":  "EOF",

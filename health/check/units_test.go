@@ -25,7 +25,7 @@ func TestOutputNamesTheUnitOfATimeout(t *testing.T) {
 func TestOutputNamesTheUnitOfATTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		output := make(chan string, 1)
-		o := Options{Logger: slog.New(slog.DiscardHandler), Notify: func(_ health.Status, text string) { output <- text }}
+		o := Options{Logger: slog.New(slog.DiscardHandler), Observer: observer{notify: func(_ health.Status, text string) { output <- text }}}
 		startTTL(30, DefaultOutputMaxSize, o)
 		if o.Output = <-output; o.Output != "TTL expired: the check's TTL is only 30ns; "+UnitAdvice {
 			t.Errorf("got %q", o.Output)

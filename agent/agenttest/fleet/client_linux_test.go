@@ -135,6 +135,7 @@ func newClient(number int, servers *serverList) (*client, error) {
 	var err error
 	c.registry, err = local.New(local.Config{
 		Node: c.node, Tokens: tokens{}, Logger: slog.New(slog.DiscardHandler), Pool: agent, Cluster: agent, Memory: agent, Metrics: agent,
+		Ports: agent, Prober: agent,
 	})
 	if err != nil {
 		return nil, err

@@ -169,7 +169,7 @@ func (s *server) start() {
 	p.agent, err = agent.New(agent.Options{
 		Config: cfg, Listeners: sockets, Logger: slog.New(logHandler{p: p}),
 		Network: agent.Network{
-			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, DialCheck: dialCheck, Host: bootedHost{p.host, s.boots}, Probes: p.host, Reconnect: time.Second,
+			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, CheckNetwork: dialFunc(dialCheck), Host: bootedHost{p.host, s.boots}, Probes: p.host, Reconnect: time.Second,
 			Protocol: protocol, LiveHeap: func() int64 { return 0 }, Machine: func(m *state.Machine) { p.machine = m },
 			Now:          func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) },
 			Faults:       consensus.Faults{Log: p.beforeWrite, Stable: p.beforeWrite, Space: p.awaitDisk, Disk: s.disk, Apply: p.beforeApply, Voted: p.voted},
@@ -201,6 +201,13 @@ type bootedHost struct {
 }
 
 func (h bootedHost) BootID() string { return fmt.Sprint("boot-", h.boots) }
+
+// dialFunc is a network for health checks.
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
+func (f dialFunc) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	return f(ctx, network, address)
+}
 
 // reload applies the current configuration.
 func (s *server) reload() {

@@ -3,15 +3,17 @@ package localtest
 
 import (
 	"context"
+	"net/netip"
 	"time"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/internal/limit/memory"
 )
 
-// Agent implements the interfaces Pool, Cluster, Memory and Metrics of package local. It is never
-// isolated, does not know its cluster's ID, has no memory limit, and records nothing. A test embeds
-// it to replace some of its methods.
+// Agent implements the interfaces Pool, Cluster, Memory and Metrics of package local, and those
+// that report changes of ports. It is never isolated, does not know its cluster's ID, has no memory
+// limit, records nothing, and sees no port change. A test embeds it to replace some of its methods.
 type Agent struct {
 	// Members is the size of the gossip pool.
 	Members int
@@ -26,3 +28,6 @@ func (Agent) Limit() memory.Limit                             { return memory.No
 func (Agent) CheckRan(string, health.Status, time.Duration)   {}
 func (Agent) CheckStatusChanged(*health.Check, health.Status) {}
 func (Agent) Blocked(string, string)                          {}
+
+func (Agent) Watch([]netip.AddrPort, bool, func(check.PortChange)) func() { return func() {} }
+func (Agent) Probe(check.PortProbe) func()                                { return func() {} }

@@ -116,19 +116,22 @@ func (c *checks) update(v *state.View, id string) {
 	}
 }
 
-// options returns the options for running the check c. Each execution of the check first waits
-// until the given concurrency limiter admits it.
-func (m *Member) options(c *shared.Check, in *slots) check.Options {
-	o := m.cfg.CheckOptions
-	o.Queue = func(ctx context.Context, do func(context.Context) bool) func() {
-		r, v := &run{ctx: ctx, do: do, weight: 1, timeout: cmp.Or(c.Definition.Timeout, check.DefaultTimeout)}, m.view()
-		if current := v.Shared.Check(c.Node, c.ID); current != nil {
-			row := v.Health.Check(c.Node, c.ID)
-			r.service, r.weight = strings.ToLower(row.ServiceName), weightOf(current, row)
-		}
-		return in.add(r)
+// queue is the [check.Queue] of a shared check. Each execution of the check first waits until the
+// concurrency limiter admits it.
+type queue struct {
+	member *Member
+	check  *shared.Check
+	slots  *slots
+}
+
+func (q queue) Add(ctx context.Context, do func(context.Context) bool) (cancel func()) {
+	c, v := q.check, q.member.view()
+	r := &run{ctx: ctx, do: do, weight: 1, timeout: cmp.Or(c.Definition.Timeout, check.DefaultTimeout)}
+	if current := v.Shared.Check(c.Node, c.ID); current != nil {
+		row := v.Health.Check(c.Node, c.ID)
+		r.service, r.weight = strings.ToLower(row.ServiceName), weightOf(current, row)
 	}
-	return o
+	return q.slots.add(r)
 }
 
 // weightOf returns the weight of one execution of a check, which is used to share the concurrency
@@ -145,8 +148,8 @@ func weightOf(c *shared.Check, row *health.Check) int {
 }
 
 func (c *checks) start(v *state.View, j *job) {
-	d, o := registration.Runnable(j.check), c.options(j.check, c.ownSlots)
-	kind := d.Kind()
+	d, o := registration.Runnable(j.check), c.cfg.CheckOptions
+	o.Observer, o.Queue = observer{c, j, d.Kind()}, queue{c.Member, j.check, c.ownSlots}
 	o.FirstWithin = firstRun
 	if status := v.Health.Check(c.name, d.ID).Status; j.check.HasResult {
 		o.Status, o.HasRun = status, true
@@ -155,24 +158,33 @@ func (c *checks) start(v *state.View, j *job) {
 		// shared node does not start the early retries again when the application registers again.
 		o.Starting = status == health.Critical
 	}
-	o.Ran = func(status health.Status, took time.Duration) { c.cfg.Metrics.CheckRan(kind, status, took) }
-	o.Confirm = func(ctx context.Context, slow bool) bool { return c.confirm(ctx, j, &o, slow) }
-	o.Notify = func(status health.Status, output string) {
-		if c.cfg.Settings.DiscardCheckOutput() {
-			output = ""
-		}
-		c.markDirty(j, &shared.Result{Status: status, Output: output})
-	}
-	o.CauseChanged = func() { c.writeOutputNow(j) }
 	var err error
 	j.runner, err = check.Start(d, o)
 	if err != nil {
-		o.Notify(health.Critical, err.Error())
+		o.Observer.Notify(health.Critical, err.Error(), false)
 		return
 	}
 	c.jobs[d.ID] = j
 	c.runners.Store(keyOf(j.check), j.runner)
 	c.running.Add(1)
+}
+
+// observer is the [check.Observer] of a job.
+type observer struct {
+	*checks
+	job  *job
+	kind string
+}
+
+func (o observer) Ran(s health.Status, took time.Duration)     { o.cfg.Metrics.CheckRan(o.kind, s, took) }
+func (o observer) Confirm(ctx context.Context, slow bool) bool { return o.confirm(ctx, o.job, slow) }
+func (o observer) CauseChanged()                               { o.writeOutputNow(o.job) }
+
+func (o observer) Notify(status health.Status, output string, _ bool) {
+	if o.cfg.Settings.DiscardCheckOutput() {
+		output = ""
+	}
+	o.markDirty(o.job, &shared.Result{Status: status, Output: output})
 }
 
 func (c *checks) stop(j *job) {

@@ -51,7 +51,7 @@ const (
 //
 // A connection that [Guard] refuses also counts as no response, because the target's host name may
 // resolve to an allowed address at another member.
-func (c *checks) confirm(ctx context.Context, j *job, o *check.Options, slow bool) bool {
+func (c *checks) confirm(ctx context.Context, j *job, slow bool) bool {
 	for began := time.Now(); ; {
 		others := c.view().Shared.Node(c.name, nil).Others(c.cfg.Self.ID)
 		taker, failures := c.askOthers(ctx, j.check, others, slow)
@@ -68,7 +68,7 @@ func (c *checks) confirm(ctx context.Context, j *job, o *check.Options, slow boo
 		case len(others) == 0 || time.Since(began) >= maxUndecided:
 			// No other member can confirm the failure. This server may have been cut off until just
 			// now, so run the check once more, and require a quorum afterwards too.
-			return check.Once(ctx, registration.Runnable(j.check), *o) == health.Critical && c.hasQuorum(ctx)
+			return check.Once(ctx, registration.Runnable(j.check), c.cfg.CheckOptions) == health.Critical && c.hasQuorum(ctx)
 		case !backoff.Sleep(ctx, heartbeatInterval):
 			return false
 		}
@@ -163,7 +163,7 @@ func (m *Member) ServeProbes(ctx context.Context, _ *rpc.QueryRequest, body []by
 			results[i] = byte(m.answerLostPort(p))
 			continue
 		}
-		runs.Go(func() { results[i] = byte(runProbe(ctx, c, m.options(c, m.probeSlots))) })
+		runs.Go(func() { results[i] = byte(m.runProbe(ctx, c)) })
 	}
 	runs.Wait()
 	return send(rpc.Reply{Body: results})
@@ -171,14 +171,14 @@ func (m *Member) ServeProbes(ctx context.Context, _ *rpc.QueryRequest, body []by
 
 // runProbe runs a check once on behalf of another member. It returns before that member's RPC times
 // out. If the concurrency limit has kept the check from finishing by then, the result is undecided.
-func runProbe(ctx context.Context, c *shared.Check, o check.Options) probeResult {
+func (m *Member) runProbe(ctx context.Context, c *shared.Check) probeResult {
 	ctx, cancel := context.WithTimeout(ctx, probeLimit(c)+probeMargin/2)
 	defer cancel()
 	d := registration.Runnable(c)
 	d.Timeout = min(d.Timeout, maxProbeTime)
 	result := make(chan health.Status, 1)
-	dequeue := o.Queue(ctx, func(ctx context.Context) bool {
-		status := check.Once(ctx, d, o)
+	dequeue := queue{m, c, m.probeSlots}.Add(ctx, func(ctx context.Context) bool {
+		status := check.Once(ctx, d, m.cfg.CheckOptions)
 		if status == "" && ctx.Err() != nil {
 			return false
 		}

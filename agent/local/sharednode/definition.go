@@ -48,8 +48,8 @@ func (m *Member) validateCheck(node string, d *check.Definition) error {
 	case !m.cfg.Address.IsLoopback() && d.TargetsLoopback():
 		return registration.Invalid("Invalid check %q: its target is a loopback address, but the servers run the checks of the shared node %q; use the instance's address", d.ID, node)
 	}
-	if to, ok := d.Destination(); ok && m.cfg.CheckOptions.Permit != nil {
-		if err := m.cfg.CheckOptions.Permit(to); err != nil {
+	if to, ok := d.Destination(); ok {
+		if err := m.cfg.CheckOptions.Guard.Permit(to); err != nil {
 			return registration.Invalid("Invalid check %q: %v", d.ID, err)
 		}
 	}

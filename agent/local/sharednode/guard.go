@@ -38,8 +38,6 @@ type Guard struct {
 	Address   netip.Addr
 	Listeners []netip.AddrPort
 	Settings  Settings
-	// Interfaces returns the addresses of this host, like [net.InterfaceAddrs].
-	Interfaces func() ([]net.Addr, error)
 
 	mu     sync.Mutex
 	local  []net.Addr
@@ -47,7 +45,7 @@ type Guard struct {
 }
 
 // Permit returns an error if a shared check may not connect to the destination. It implements
-// [check.Options.Permit].
+// [check.Guard].
 func (g *Guard) Permit(to check.Destination) error {
 	ip, allowed := normalizeIP(to.Addr.Addr()), g.Settings.SharedCheckNetworks()
 	var reason string
@@ -94,7 +92,7 @@ func (g *Guard) isLocal(ip netip.Addr) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if time.Since(g.listed) >= interfacesAge {
-		if local, err := g.Interfaces(); err == nil {
+		if local, err := net.InterfaceAddrs(); err == nil {
 			g.local, g.listed = local, time.Now()
 		}
 	}

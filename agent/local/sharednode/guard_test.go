@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/muster-sd/muster/health/check"
 )
@@ -37,9 +38,8 @@ func TestGuard(t *testing.T) {
 		g := &Guard{
 			Address: ip("10.0.0.1"), Listeners: []netip.AddrPort{at("0.0.0.0:8500"), at("10.0.0.1:8300"), at("127.0.0.1:8600"), at("[::1]:8502")},
 			Settings: allowing{networks: prefixes(strings.Fields(c.allowed)...)},
-			Interfaces: func() ([]net.Addr, error) {
-				return []net.Addr{&net.IPNet{IP: net.ParseIP("10.0.0.1")}, &net.IPNet{IP: net.ParseIP("172.17.0.1")}}, nil
-			},
+			// The guard must not replace these addresses with those of the real host.
+			local: []net.Addr{&net.IPNet{IP: net.ParseIP("10.0.0.1")}, &net.IPNet{IP: net.ParseIP("172.17.0.1")}}, listed: time.Now().Add(time.Hour),
 		}
 		if c.onLoopback {
 			g.Address = ip("127.0.0.1")
