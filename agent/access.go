@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"path/filepath"
-	"time"
 
 	"github.com/muster-sd/muster/agent/auth/access"
 	"github.com/muster-sd/muster/agent/auth/enforce"
@@ -27,7 +26,6 @@ type accessControl struct {
 	tokens  *tokens.Tokens
 	rights  *enforce.Enforcer
 	dataDir string // empty if the agent has no data directory
-	now     func() time.Time
 	logger  *slog.Logger
 
 	// replicator copies ACL data from the primary datacenter, and secrets gets the secrets of
@@ -40,8 +38,8 @@ type accessControl struct {
 // tokens, and calls changed whenever one of those tokens changes. dir is nil if the agent has no
 // data directory.
 func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, error) {
-	c, now, log := p.config, p.network.now, p.componentLogger("acl")
-	a := &accessControl{config: c, now: now, logger: log}
+	c, log := p.config, p.componentLogger("acl")
+	a := &accessControl{config: c, logger: log}
 	if !c.ACL.Enabled {
 		return a, nil
 	}
@@ -58,7 +56,7 @@ func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, e
 		return a, err
 	}
 	a.rights = enforce.New(enforce.Config{
-		Datacenter: c.Datacenter, Open: c.ACL.Open, ListKeys: c.ACL.ListKeys, Now: now, Ask: issuers.New().Ask,
+		Datacenter: c.Datacenter, Open: c.ACL.Open, ListKeys: c.ACL.ListKeys, Clock: p.network.Clock, Ask: issuers.New().Ask,
 		Caches: p.caches,
 	})
 	return a, nil

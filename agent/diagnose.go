@@ -18,7 +18,7 @@ func newDoctor(p *process, g *gossipLayer, calls *callLayer, v *serverServices, 
 		Store: st, Inspector: v.inspector, Operator: newOperator(p, calls, v, st), Access: st.Access(),
 		Running: &p.reload.running, Witness: calls.witness, Responder: v.responder, Logger: p.logger,
 		Surveyor: &doctor.Surveyor{
-			Inbox: g.surveys, Members: g.members, Servers: calls.forward, Server: c.Server, Now: p.network.now,
+			Inbox: g.surveys, Members: g.members, Servers: calls.forward, Server: c.Server, Now: p.network.Clock.Now,
 		},
 	}
 	if c.Server {

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/sys/vfs"
+	"github.com/muster-sd/muster/internal/wallclock"
 )
 
 // Network holds the hooks that tests use to control an agent. Despite its name, it covers more than
@@ -39,8 +40,8 @@ type Network struct {
 	// RegistryDisk replaces the file system through which the agent saves its services, its checks
 	// and their results. It may be nil.
 	RegistryDisk vfs.FS
-	// Now replaces the wall clock. It may be nil.
-	Now func() time.Time
+	// Clock is the agent's wall clock, which provides the timestamps of Raft log entries.
+	Clock wallclock.Clock
 	// LiveHeap replaces the measurement of the live heap in bytes. Tests need that because all of
 	// their agents share one heap. It may be nil.
 	LiveHeap func() int64
@@ -86,14 +87,6 @@ func (n *Network) liveHeap() int64 {
 }
 
 func (n *Network) shrink() int { return max(n.Shrink, 1) }
-
-// now returns the wall-clock time, which the agent uses for the timestamps of Raft log entries.
-func (n *Network) now() time.Time {
-	if n.Now != nil {
-		return n.Now()
-	}
-	return time.Now()
-}
 
 // bootID returns the boot ID of the host if a test simulates the host, and "" otherwise.
 func (n *Network) bootID() string {

@@ -113,8 +113,8 @@ func newLeader(t *testing.T) *Agent {
 			t.Error(err)
 		}
 	})
-	a.replica = replicatest.New(replica.Config{ID: a.id, Datacenter: "dc1", Machine: a.machine, Node: a.node, Hold: time.Second, Now: time.Now})
-	servers := forwardtest.New(forward.Config{ID: a.id, Datacenter: "dc1", Pool: noOthers{}, Hold: time.Second, Now: time.Now})
+	a.replica = replicatest.New(replica.Config{ID: a.id, Datacenter: "dc1", Machine: a.machine, Node: a.node, Hold: time.Second})
+	servers := forwardtest.New(forward.Config{ID: a.id, Datacenter: "dc1", Pool: noOthers{}, Hold: time.Second})
 	gateway := remote.NewGateway(remote.Config{Datacenter: "dc1", Pool: noWAN{}})
 	a.store = store.New(t.Context(), store.Config{Node: "n1", Replica: a.replica, Forward: servers, Remote: gateway.Router, Metrics: a.replica.Metrics})
 	if _, err := a.node.Bootstrap(); err != nil {

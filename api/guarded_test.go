@@ -44,7 +44,7 @@ const root = "11111111-2222-4333-8444-555555555500"
 // the agent.
 func newGuarded(t testing.TB) *guarded {
 	g := &guarded{mocks: newMocks(), Machine: state.NewMachine(), t: t, tokens: fakeTokens{}}
-	g.rights = enforce.New(enforce.Config{Datacenter: "dc1", Now: time.Now})
+	g.rights = enforce.New(enforce.Config{Datacenter: "dc1"})
 	management := acl.ManagementToken("11111111-2222-4333-8444-000000000000", root, "Initial Management Token", 1)
 	g.must(acl.NewInstall(1, &management))
 	services := []*catalog.Service{{ID: "db-1", Name: "db", Node: "n1"}, {ID: "web-1", Name: "web", Node: "n1"}}

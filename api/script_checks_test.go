@@ -36,7 +36,7 @@ func TestScriptChecksFromOtherHosts(t *testing.T) {
 		"left to the local registry": {check: script, from: other, disabled: true},
 	} {
 		g := newGuarded(t)
-		g.rights = enforce.New(enforce.Config{Datacenter: "dc1", Open: true, Now: g.rights.Now})
+		g.rights = enforce.New(enforce.Config{Datacenter: "dc1", Open: true})
 		h := g.http
 		if h.Config.ACLDefaultPolicy = c.policy; c.policy == "" {
 			h.Access = nil

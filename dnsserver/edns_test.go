@@ -10,6 +10,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock/clocktest"
 )
 
 // exchangeEDNS sends an A query with EDNS over UDP, and returns the reply and its size.
@@ -42,7 +43,7 @@ func TestExtendedErrorGoesBeforeRecords(t *testing.T) {
 	other := startOther(t, numbered("www.example.com. 60 IN A 192.0.2.%d", 40)...)
 	var later atomic.Int64
 	s := newServer(t, cachedLookup{&sharedLookup{manyInstances(40)}}, forwarding(other), func(c *Config) {
-		c.Now = func() time.Time { return time.Unix(later.Load(), 0) }
+		c.Clock = clocktest.Of(func() time.Time { return time.Unix(later.Load(), 0) })
 	})
 	exchangeEDNS(t, s, "www.example.com", 4096, false)
 	other.fails.Store(true)

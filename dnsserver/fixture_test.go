@@ -19,6 +19,7 @@ import (
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock/clocktest"
 )
 
 // fakeLookup implements Lookup with functions. A missing function finds nothing.
@@ -155,7 +156,7 @@ func newServer(t testing.TB, lookup Lookup, change ...func(*Config)) *Server {
 		Domain:     "consul.",
 		Settings:   defaultSettings(),
 		Lookup:     lookup,
-		Now:        func() time.Time { return time.Unix(1700000000, 0) },
+		Clock:      clocktest.Of(func() time.Time { return time.Unix(1700000000, 0) }),
 		Random:     &lockedSource{pcg: rand.NewPCG(1, 2)},
 
 		Caches: cachetest.Pool(), ResultBytes: func(any) int { return 0 },

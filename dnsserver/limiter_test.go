@@ -7,13 +7,15 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/internal/wallclock/clocktest"
 )
 
 func TestClientsAreLimited(t *testing.T) {
 	now, limited := time.Unix(1700000000, 0), map[Transport]int{}
 	s := newServer(t, vectorLookup(), func(c *Config) {
 		c.Settings.ClientQueriesPerSecond = 2
-		c.Now = func() time.Time { return now }
+		c.Clock = clocktest.Of(func() time.Time { return now })
 		c.Metrics = fakeMetrics{limited: func(t Transport) { limited[t]++ }}
 	})
 	query, err := question("nothing.node.consul", "A").Pack()

@@ -3,13 +3,12 @@ package consensus
 import (
 	"context"
 	"log/slog"
-	"time"
 )
 
 // Complete adds fakes for all dependencies but the state machine and the stream.
 func Complete(c Config) Config {
 	c.Members, c.Versions, c.Gate, c.DataDir = bystanders{}, bystanders{}, bystanders{}, bystanders{}
-	c.FirstCommand, c.Now, c.Logger = func() []byte { return nil }, time.Now, slog.New(slog.DiscardHandler)
+	c.FirstCommand, c.Logger = func() []byte { return nil }, slog.New(slog.DiscardHandler)
 	return c
 }
 

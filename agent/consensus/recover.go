@@ -107,7 +107,7 @@ func (s *stores) recover(cfg Config, config *raft.Config, peers []Peer) (err err
 	defer transport.Close()
 	var machine raft.BatchingFSM = cfg.FSM
 	if r, ok := machine.(Recoverable); ok {
-		machine = recovering{r, slices.MaxFunc([]time.Time{cfg.Now(), cfg.LastLeader}, time.Time.Compare)}
+		machine = recovering{r, slices.MaxFunc([]time.Time{cfg.Clock.Now(), cfg.LastLeader}, time.Time.Compare)}
 	}
 	if err := raft.RecoverCluster(config, machine, s.log, s.votes, s.disk.Snapshots, transport, configurationOf(peers)); err != nil {
 		return fmt.Errorf("cannot recover in %s: %w", cfg.Dir, err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+	"github.com/muster-sd/muster/internal/wallclock/clocktest"
 )
 
 // script plays the other servers of a cluster for one real follower, "a".
@@ -341,7 +342,7 @@ func TestSuspensionEndsTheLease(t *testing.T) {
 		for _, id := range three {
 			one := m.open("", id)
 			stop(t, one.Node)
-			one.cfg.Now = func() time.Time { return time.Now().Add(time.Duration(suspended.Load())) }
+			one.cfg.Clock = clocktest.Of(func() time.Time { return time.Now().Add(time.Duration(suspended.Load())) })
 			m.start(one)
 		}
 		m.bootstrap(three)

@@ -33,7 +33,7 @@ func Seed(cfg Config, after uint64, write func(io.Writer) error) (err error) {
 		// The terms of the lost servers are unknown, so use the Unix time as a term that exceeds
 		// them. Otherwise, if such a server returned, Raft could mistake its entries for entries of
 		// the new log.
-		term := max(after+1, uint64(max(cfg.Now().Unix(), 0)))
+		term := max(after+1, uint64(max(cfg.Clock.Now().Unix(), 0)))
 		if err := s.disk.Seed(storage.Position{Index: SeedIndex, Term: term}, configurationOf(alone), write); err != nil {
 			return fmt.Errorf("cannot write the first Raft snapshot in %s: %w", cfg.Dir, err)
 		}

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/internal/wallclock/clocktest"
 )
 
 func writeCount(w io.Writer) error {
@@ -60,7 +62,7 @@ func TestSeedExceedsEarlierTerms(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ after, clock, want int64 }{{5, 1000, 1000}, {1000, 1000, 1001}, {5, -1, 6}} {
 		cfg := alone(t.TempDir(), new(counter))
-		cfg.Now = func() time.Time { return time.Unix(c.clock, 0) }
+		cfg.Clock = clocktest.Of(func() time.Time { return time.Unix(c.clock, 0) })
 		err := Seed(cfg, uint64(c.after), writeCount)
 		if in, inspectErr := Inspect(cfg.Dir); errors.Join(err, inspectErr) != nil || in.LastTerm != uint64(c.want) {
 			t.Errorf("%+v: %+v, %v, %v", c, in, err, inspectErr)

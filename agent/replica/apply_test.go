@@ -22,6 +22,8 @@ import (
 	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock"
+	"github.com/muster-sd/muster/internal/wallclock/clocktest"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/session"
 )
@@ -32,7 +34,7 @@ const someID = "11111111-2222-4333-8444-555555555555"
 // token "root".
 func newSecuredLeader(t *testing.T) *Store {
 	s := newLeader(t)
-	s.Enforcer = enforce.New(enforce.Config{Now: time.Now, Caches: cachetest.Pool()})
+	s.Enforcer = enforce.New(enforce.Config{Caches: cachetest.Pool()})
 	for _, cmd := range []any{
 		acl.NewInstall(0, nil),
 		&acl.Bootstrap{Token: acl.ManagementToken(someID, "root", "", 0)},
@@ -243,14 +245,14 @@ func TestWriteAtLeaderThatIsDeposed(t *testing.T) {
 				t.Fatal(err)
 			}
 			want := time.Now().Add(hold)
-			s.Now = func() time.Time { // called after the leadership check
-				s.Now, s.Hold = time.Now, testHold
+			s.Clock = clocktest.Of(func() time.Time { // called after the leadership check
+				s.Clock, s.Hold = wallclock.Clock{}, testHold
 				depose(t, s)
 				if forwarded {
 					want = time.Now()
 				}
 				return time.Now()
-			}
+			})
 			_, err = s.ApplyEncoded(t.Context(), mvcc.WriteOptions{}, command, forwarded)
 			if late := time.Since(want); mvcc.CodeOf(err) != mvcc.NoLeader || late != 0 {
 				t.Errorf("forwarded %t: got %v, %v from the expected time; want no leader", forwarded, err, late)
@@ -268,13 +270,13 @@ func TestOwnCommandIsNotRetried(t *testing.T) {
 			s := newLeader(t)
 			var deposed time.Time
 			calls := 0
-			s.Now = func() time.Time {
+			s.Clock = clocktest.Of(func() time.Time {
 				if calls++; calls == deposeAt {
 					depose(t, s)
 					deposed = time.Now()
 				}
 				return time.Now()
-			}
+			})
 			err := s.ApplyOwn(t.Context(), mvcc.WriteOptions{}, &session.Expire{IDs: []string{"x"}})
 			if waited := time.Since(deposed); mvcc.CodeOf(err) != mvcc.NoLeader || waited != 0 {
 				t.Errorf("deposed at step %d: got %v after %v, want an immediate failure", deposeAt, err, waited)

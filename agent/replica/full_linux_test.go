@@ -48,7 +48,7 @@ func TestWritesOnFullDisk(t *testing.T) {
 		if _, err := node.Bootstrap(); err != nil {
 			t.Fatal(err)
 		}
-		b := newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+		b := newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold})
 		set(t, b, "kept", "1")
 
 		filler, err := os.Create(filepath.Join(disk, "filler"))

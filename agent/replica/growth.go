@@ -219,7 +219,7 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 	}
 	if changed {
 		var err error
-		r.entry, err = state.Encode(r.cmd, s.Now().UnixMilli(), r.origin)
+		r.entry, err = state.Encode(r.cmd, s.Clock.Now().UnixMilli(), r.origin)
 		if err != nil {
 			return state.Result{}, err
 		}

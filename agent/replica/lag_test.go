@@ -44,7 +44,7 @@ func withLagPair(t *testing.T, test func(*testing.T, *lagPair)) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = node.Stop() })
-			s := newAlone(Config{ID: id, Machine: machine, Node: node, Hold: testHold, Now: time.Now,
+			s := newAlone(Config{ID: id, Machine: machine, Node: node, Hold: testHold,
 				Leader: answering(func(ctx context.Context) (uint64, error) {
 					if p.callsFail.Load() {
 						return 0, errors.New("no connection")

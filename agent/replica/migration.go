@@ -22,7 +22,7 @@ func (s *Store) stepMigration(ctx context.Context, c *migration.Step, r request)
 
 func (s *Store) migrationHeartbeat(_ context.Context, c *migration.Heartbeat, _ request) (state.Result, error) {
 	if c.Record {
-		s.idlePass.Store(s.Now().UnixMilli())
+		s.idlePass.Store(s.Clock.Now().UnixMilli())
 	}
 	status := s.migrationStatus()
 	return state.ResultWith(&status), nil
@@ -44,5 +44,5 @@ func (s *Store) MigrationLag() time.Duration {
 	if status.Phase != migration.Copying || status.LastPass == 0 || !s.Node.Leading() {
 		return 0
 	}
-	return s.Now().Sub(time.UnixMilli(status.LastPass))
+	return s.Clock.Now().Sub(time.UnixMilli(status.LastPass))
 }

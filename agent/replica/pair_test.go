@@ -31,7 +31,7 @@ func newPair(t *testing.T, leader Leader, multiplier int) (first, follower *Stor
 		if err != nil {
 			t.Fatal(err)
 		}
-		both = append(both, newAlone(Config{ID: id, Machine: machine, Node: node, Leader: leader, Hold: testHold, Now: time.Now}))
+		both = append(both, newAlone(Config{ID: id, Machine: machine, Node: node, Leader: leader, Hold: testHold}))
 	}
 	if _, err := both[0].Node.Bootstrap(); err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ func (s *Store) readPast(ctx context.Context, o mvcc.ReadOptions, q any) (any, m
 	if err != nil {
 		return nil, meta, err
 	}
-	then, index, err := view.AsOf(o.AsOf, s.Now())
+	then, index, err := view.AsOf(o.AsOf, s.Clock.Now())
 	if mvcc.CodeOf(err) == mvcc.Compacted && !o.AsOf.Here {
 		if value, meta, failure := s.Peers.Elsewhere(ctx, o, q); failure == nil || mvcc.CodeOf(failure) == mvcc.Denied {
 			return value, meta, failure

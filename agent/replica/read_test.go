@@ -82,7 +82,7 @@ func TestLeaderReadWaitsForCommittedWrites(t *testing.T) {
 		if err := errors.Join(err, node.WaitLeader(t.Context())); err != nil {
 			t.Fatal(err)
 		}
-		s := newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+		s := newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold})
 		set(t, s, "a", "old")
 		go func() { _, _ = apply(t.Context(), s, &kv.Set{Key: "a", Value: []byte("new")}) }() // the read checks the result
 		time.Sleep(time.Second / 2)

@@ -28,7 +28,7 @@ func newSlowLeader(t *testing.T) *Store {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { node.Stop() })
-	s := newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+	s := newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold})
 	if _, err := node.Bootstrap(); err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/session"
 	"github.com/muster-sd/muster/kv/znode"
@@ -100,9 +101,8 @@ type Config struct {
 	Metrics Metrics
 	Logger  *slog.Logger
 	// Hold is how long a request waits for a leader before it fails.
-	Hold time.Duration
-	// Now returns the wall-clock time.
-	Now func() time.Time
+	Hold  time.Duration
+	Clock wallclock.Clock
 }
 
 // Sessions tracks session TTLs.

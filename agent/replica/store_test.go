@@ -70,7 +70,7 @@ func newStore(t *testing.T) *Store {
 			t.Error(err)
 		}
 	})
-	return newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+	return newAlone(Config{ID: "a", Machine: machine, Node: node, Hold: testHold})
 }
 
 // newLeader returns the store of the only server of a cluster.

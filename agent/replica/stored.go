@@ -93,7 +93,7 @@ func (s *Store) loadStored(ctx context.Context) error {
 // ageOf returns the staleness to report for the stored view, which is at least the time since the
 // view's last entry. The view may have been current for longer, but the disk does not record that.
 func (s *Store) ageOf(view *state.View) time.Duration {
-	return max(s.Now().Sub(time.UnixMilli(view.At)), s.Lag())
+	return max(s.Clock.Now().Sub(time.UnixMilli(view.At)), s.Lag())
 }
 
 // readStored serves a stale discovery read from the stored view while a starting server has no

@@ -22,7 +22,7 @@ func TestStoredViewNeedsMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 			depose(t, before)
-			s := newAlone(Config{ID: "a", Machine: state.NewMachine(), Node: before.Node, Hold: testHold, Now: time.Now})
+			s := newAlone(Config{ID: "a", Machine: state.NewMachine(), Node: before.Node, Hold: testHold})
 			s.Memory, s.LiveHeap = memoryLimits{limit, limit}, func() int64 { return heap }
 			go func() { _ = s.ServeStored(t.Context()) }()
 			began := time.Now()

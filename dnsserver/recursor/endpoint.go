@@ -27,7 +27,7 @@ func (c *Client) resolve(ctx context.Context, s *server) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	ip, refresh := s.endpoint.load(c.config.Now())
+	ip, refresh := s.endpoint.load(c.config.Clock.Now())
 	if refresh {
 		ctx, cancel := context.WithTimeout(ctx, c.config.Timeout/2)
 		defer cancel()

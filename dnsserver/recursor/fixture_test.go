@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/internal/wallclock/clocktest"
 )
 
 // upstream is a DNS server whose answers a test decides.
@@ -99,7 +101,7 @@ func (c *clock) advance(d time.Duration) { c.ahead.Add(int64(d)) }
 func client(t testing.TB, timeout time.Duration, upstreams ...*upstream) (*Client, *clock) {
 	t.Helper()
 	time := &clock{}
-	c := Config{Timeout: timeout, Now: time.now, Logger: slog.New(slog.DiscardHandler)}
+	c := Config{Timeout: timeout, Clock: clocktest.Of(time.now), Logger: slog.New(slog.DiscardHandler)}
 	for _, u := range upstreams {
 		c.Servers = append(c.Servers, u.address)
 	}

@@ -29,7 +29,7 @@ func await(t *testing.T, what string, condition func() bool) {
 // hangingClient returns a Client for a synctest bubble, whose servers never respond, and the number
 // of open queries at each server.
 func hangingClient(t *testing.T, hosts ...string) (*Client, map[string]*atomic.Int32) {
-	config, open := Config{Timeout: 2 * time.Second, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, map[string]*atomic.Int32{}
+	config, open := Config{Timeout: 2 * time.Second, Logger: slog.New(slog.DiscardHandler)}, map[string]*atomic.Int32{}
 	for _, host := range hosts {
 		config.Hosts, open[host] = append(config.Hosts, host+":53"), new(atomic.Int32)
 	}

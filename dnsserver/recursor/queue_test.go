@@ -20,7 +20,7 @@ var errReached = errors.New("the query has reached the server")
 // slowClient returns a Client for a synctest bubble, and a counter of the upstream queries that it
 // has started. Each such query fails with errReached after the delay, and opens no socket.
 func slowClient(t *testing.T, delay time.Duration) (*Client, *atomic.Int32) {
-	r := New(Config{Hosts: []string{"resolver.test:53"}, Timeout: time.Minute, Now: time.Now, Logger: slog.New(slog.DiscardHandler)})
+	r := New(Config{Hosts: []string{"resolver.test:53"}, Timeout: time.Minute, Logger: slog.New(slog.DiscardHandler)})
 	t.Cleanup(r.Close)
 	started := new(atomic.Int32)
 	r.lookup = func(ctx context.Context, _, _ string) ([]netip.Addr, error) {

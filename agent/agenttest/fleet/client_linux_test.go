@@ -129,7 +129,7 @@ func newClient(number int, servers *serverList) (*client, error) {
 	}
 	c.calls = rpc.NewClient(rpc.ClientConfig{Dialer: d, Members: servers, Logger: slog.New(slog.DiscardHandler)})
 	c.store = forwardtest.New(forward.Config{
-		ID: c.node.ID, Datacenter: "dc1", Pool: servers, Calls: c.calls, Hold: 7 * time.Second, Now: time.Now, Timing: c.calls,
+		ID: c.node.ID, Datacenter: "dc1", Pool: servers, Calls: c.calls, Hold: 7 * time.Second, Timing: c.calls,
 	})
 	agent := simulatedAgent{client: c, servers: servers}
 	var err error

@@ -25,6 +25,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/transport/listen"
 	"github.com/muster-sd/muster/internal/sys/vfs/vfstest"
+	"github.com/muster-sd/muster/internal/wallclock/clocktest"
 )
 
 const (
@@ -171,7 +172,7 @@ func (s *server) start() {
 		Network: agent.Network{
 			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, CheckNetwork: dialFunc(dialCheck), Host: bootedHost{p.host, s.boots}, Probes: p.host, Reconnect: time.Second,
 			Protocol: protocol, LiveHeap: func() int64 { return 0 }, Machine: func(m *state.Machine) { p.machine = m },
-			Now:          func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) },
+			Clock:        clocktest.Of(func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) }),
 			Faults:       consensus.Faults{Log: p.beforeWrite, Stable: p.beforeWrite, Space: p.awaitDisk, Disk: s.disk, Apply: p.beforeApply, Voted: p.voted},
 			RegistryDisk: registryDisk{p: p},
 		},

@@ -97,7 +97,7 @@ func (s server) find(ctx context.Context, token string) (*acl.Authorizer, error)
 	}
 	caller, err := s.rights.Authorizer(v, token)
 	if err != nil {
-		if stored, _ := v.ACL.Token(&acl.TokenQuery{Secret: acl.Secret(token)}, nil); stored != nil && stored.Expired(s.rights.Now().UnixNano()) {
+		if stored, _ := v.ACL.Token(&acl.TokenQuery{Secret: acl.Secret(token)}, nil); stored != nil && stored.Expired(s.rights.Clock.Now().UnixNano()) {
 			return nil, errGone
 		}
 	}

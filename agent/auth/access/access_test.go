@@ -125,7 +125,7 @@ func TestServer(t *testing.T) {
 			return state.NewMachine().View(), mvcc.Meta{}, nil
 		}
 		others := &servers{tokens: map[string]*acl.Granted{"new": {Accessor: "n", Open: true}}}
-		a := Server("n1", func() string { return "recovery" }, others, view, enforce.New(enforce.Config{Now: time.Now, Caches: cachetest.Pool()}))
+		a := Server("n1", func() string { return "recovery" }, others, view, enforce.New(enforce.Config{Caches: cachetest.Pool()}))
 		if _, err := a.Authorizer(t.Context(), "new"); mvcc.CodeOf(err) != mvcc.NoLeader {
 			t.Errorf("without a leader: %v", err)
 		}

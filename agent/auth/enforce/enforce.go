@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"time"
 	"weak"
 
 	"github.com/muster-sd/muster/agent/state"
@@ -18,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl/login"
 	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock"
 )
 
 // Config configures ACL enforcement.
@@ -25,8 +25,8 @@ type Config struct {
 	acl.Scope
 	// ListKeys makes listing keys require the permission key:list on the prefix.
 	ListKeys bool
-	// Now returns the current time, which decides whether a token has expired.
-	Now func() time.Time
+	// Clock decides whether a token has expired.
+	Clock wallclock.Clock
 	// Ask sends requests to identity providers, to verify the credentials of logins.
 	Ask login.Ask
 	// Primary resolves tokens in the primary datacenter. It is nil unless this is a secondary
@@ -99,7 +99,7 @@ func (r *Enforcer) caller(v *state.View, token string) (*caller, error) {
 // storedCaller resolves a token in v. The result is cached until the token, or one of its policies
 // or roles, changes.
 func (r *Enforcer) storedCaller(v *state.View, token string) (*caller, error) {
-	now := r.Now().UnixNano()
+	now := r.Clock.Now().UnixNano()
 	key := callerKey(token)
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock/clocktest"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/session"
 )
@@ -35,7 +36,7 @@ type server struct {
 // "closed". Each node has an instance of the services "web" and "db".
 func newServer(t testing.TB) *server {
 	s := &server{Machine: state.NewMachine(), t: t, now: time.Unix(1_700_000_000, 0)}
-	s.Enforcer = New(Config{Datacenter: "dc1", Caches: cachetest.Pool(), Now: func() time.Time { return s.now }})
+	s.Enforcer = New(Config{Datacenter: "dc1", Caches: cachetest.Pool(), Clock: clocktest.Of(func() time.Time { return s.now })})
 	management := acl.ManagementToken(id(0), "root", "", 0)
 	s.apply(acl.NewInstall(0, &management))
 	for i, node := range []string{"open", "closed"} {

@@ -66,7 +66,7 @@ func (r *Enforcer) Run(ctx context.Context, newest func() *state.View) error {
 
 // recheck wakes the blocking queries whose permissions are different in v.
 func (r *Enforcer) recheck(v *state.View) {
-	now := r.Now().UnixNano()
+	now := r.Clock.Now().UnixNano()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for a := range r.waiting {
@@ -103,7 +103,7 @@ func (r *Enforcer) granted(v *state.View, a *caller, q *acl.GrantsQuery) (filter
 			return nil, err
 		}
 		var err error
-		if of, err = v.ACL.AuthorizerOf(q.Accessor, r.Now().UnixNano(), r.Scope); err != nil {
+		if of, err = v.ACL.AuthorizerOf(q.Accessor, r.Clock.Now().UnixNano(), r.Scope); err != nil {
 			return nil, &mvcc.Error{Code: mvcc.Unknown, Text: err.Error()}
 		}
 	}

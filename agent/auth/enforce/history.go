@@ -39,7 +39,7 @@ func (r *Enforcer) missedChanges(v *state.View, a *caller, since uint64) map[str
 		}
 		if !remote && table != c.View.ACL && (earlier == nil || !c.View.ACL.Made(earlier)) {
 			table = c.View.ACL
-			earlier, _ = table.Authorizer(a.secret, r.Now().UnixNano(), r.Scope)
+			earlier, _ = table.Authorizer(a.secret, r.Clock.Now().UnixNano(), r.Scope)
 		}
 		if earlier == nil || !earlier.Decide(acl.Key, c.Key, acl.Read).Allowed {
 			missed[c.Key] = c.View.Index

@@ -92,7 +92,7 @@ func (r *Enforcer) resolved(v *state.View, a *caller, q *acl.ResolveQuery) (filt
 	if token, _ := v.ACL.Token(&acl.TokenQuery{Accessor: accessor}, nil); token != nil && token.Local {
 		return nil, &mvcc.Error{Code: code, Text: "ACL not found"}
 	}
-	of, err := v.ACL.AuthorizerOf(accessor, r.Now().UnixNano(), acl.Scope{Datacenter: q.Datacenter})
+	of, err := v.ACL.AuthorizerOf(accessor, r.Clock.Now().UnixNano(), acl.Scope{Datacenter: q.Datacenter})
 	if err != nil {
 		return nil, &mvcc.Error{Code: code, Text: err.Error()}
 	}

@@ -76,7 +76,7 @@ func (r *Enforcer) Denial(v *state.View, token string, cmd any, tokenOnly bool) 
 // Login verifies a login's credential and returns the command that creates its token. It fails
 // if the credential is invalid or matches no binding rule.
 func (r *Enforcer) Login(ctx context.Context, v *state.View, login *acl.Login) (*acl.SetToken, error) {
-	create, err := v.ACL.Login(ctx, r.Ask, login, r.Now(), r.Datacenter)
+	create, err := v.ACL.Login(ctx, r.Ask, login, r.Clock.Now(), r.Datacenter)
 	if err != nil {
 		return nil, err
 	}

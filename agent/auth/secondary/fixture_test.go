@@ -35,7 +35,7 @@ type server struct {
 }
 
 func newServer(datacenter string, cluster byte) *server {
-	s := &server{machine: state.NewMachine(), rights: enforce.New(enforce.Config{Datacenter: datacenter, Now: time.Now, Caches: cachetest.Pool()})}
+	s := &server{machine: state.NewMachine(), rights: enforce.New(enforce.Config{Datacenter: datacenter, Caches: cachetest.Pool()})}
 	s.log(&state.Begin{Cluster: state.ClusterID{cluster}})
 	return s
 }

@@ -170,12 +170,12 @@ func (r *Replicator) record(applied *acl.Export, err error) {
 		if r.err != nil || !r.tried {
 			r.Logger.Info("ACL replication is up to date", "primary", r.Primary, incident.Replication.Ends(""))
 		}
-		s.LastSuccess = r.Enforcer.Now().Unix()
+		s.LastSuccess = r.Enforcer.Clock.Now().Unix()
 	} else {
 		if r.err == nil || mvcc.CodeOf(err) != mvcc.CodeOf(r.err) || errors.Is(err, errSuspended) != errors.Is(r.err, errSuspended) {
 			r.Logger.Warn("ACL replication failed", "error", err, incident.Replication.Begins(""))
 		}
-		s.LastError, s.LastErrorMessage = r.Enforcer.Now().Unix(), err.Error()
+		s.LastError, s.LastErrorMessage = r.Enforcer.Clock.Now().Unix(), err.Error()
 	}
 	r.tried, r.err = true, err
 }

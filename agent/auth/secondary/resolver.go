@@ -145,7 +145,7 @@ func (r *Resolver) Cached(token string) *acl.Authorizer {
 func (r *Resolver) down() access.DownPolicy { return access.DownPolicyOf(r.DownPolicy) }
 
 func (r *Resolver) expired(a *acl.Authorizer) bool {
-	return a.ExpiresAt != 0 && r.Enforcer.Now().UnixNano() >= a.ExpiresAt
+	return a.ExpiresAt != 0 && r.Enforcer.Clock.Now().UnixNano() >= a.ExpiresAt
 }
 
 // refresh returns the cache entry of a token, or nil. If there is no entry or it is stale, refresh
@@ -201,7 +201,7 @@ func (r *Resolver) fetch(token string, old, next *entry) (err error) {
 		return err
 	}
 	// The token has these permissions now, even if the primary reports no time or its clock is ahead.
-	now := r.Enforcer.Now().UnixMilli()
+	now := r.Enforcer.Clock.Now().UnixMilli()
 	next.authorizer.UnchangedSince = min(cmp.Or(next.resolved.UnchangedSince, now), now)
 	return nil
 }

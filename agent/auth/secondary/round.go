@@ -155,7 +155,7 @@ func (r *Replicator) reset(ctx context.Context) error {
 
 // deleteExpired deletes expired local tokens. The primary deletes the global ones.
 func (r *Replicator) deleteExpired(ctx context.Context) {
-	t, now := r.Machine.View().ACL, r.Enforcer.Now().UnixNano()
+	t, now := r.Machine.View().ACL, r.Enforcer.Clock.Now().UnixNano()
 	if t.Source().Cluster == "" {
 		return
 	}

@@ -229,7 +229,7 @@ func TestPrivateZnodes(t *testing.T) {
 	for policy, want := range map[string]string{id: "web:1", acl.GlobalManagement: "web:1 web:2 web:3"} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newServer(t, bridge.Curator)
-			s.rights = enforce.New(enforce.Config{Now: time.Now})
+			s.rights = enforce.New(enforce.Config{})
 			s.must(acl.NewInstall(0, nil), &znode.Connect{},
 				&acl.SetPolicy{Create: true, Policy: acl.Policy{ID: id, Name: "p", Rules: `znode_prefix "/s" { policy = "read" } service "web" { policy = "write" }`}},
 				&acl.SetToken{Create: true, Token: acl.Token{Accessor: id, Secret: "token", Grants: acl.Grants{Policies: []acl.Link{{ID: policy}}}}})
@@ -301,7 +301,7 @@ func TestToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const id = "11111111-2222-4333-8444-000000000001"
 		s := newServer(t, bridge.GRPC)
-		s.rights = enforce.New(enforce.Config{Now: time.Now})
+		s.rights = enforce.New(enforce.Config{})
 		policy := func(service string) acl.Policy {
 			return acl.Policy{ID: id, Name: "p", Rules: `etcd_key_prefix "/s/w" { policy = "read" } service "` + service + `" { policy = "write" }`}
 		}

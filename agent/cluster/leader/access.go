@@ -69,7 +69,7 @@ func (d *Deps) manageTokens(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		now := d.Now().UnixNano()
+		now := d.Clock.Now().UnixNano()
 		if !d.ownsTokens() || !d.Machine.View().ACL.ExpiresBefore(now) {
 			continue
 		}
@@ -113,7 +113,7 @@ func (d *Deps) agentTokens(secrets map[string]string, now int64) []acl.Token {
 func (d *Deps) installTokens(ctx context.Context) {
 	logged := ""
 	for d.ownsTokens() {
-		now := d.Now().UnixNano()
+		now := d.Clock.Now().UnixNano()
 		first := !d.Machine.View().ACL.Begun()
 		secret, join, agents := d.Access.Settings.InitialSecrets()
 		var management *acl.Token

@@ -41,7 +41,7 @@ func (d *Deps) watchClock(ctx context.Context) {
 // earlier releases cannot open the data afterwards.
 func (d *Deps) checkClock(ctx context.Context) error {
 	view := d.Machine.View()
-	if at, now := time.UnixMilli(view.At), d.Now(); at.Sub(now) > maxClockLead && d.aheadOfQuorum(ctx, at) {
+	if at, now := time.UnixMilli(view.At), d.Clock.Now(); at.Sub(now) > maxClockLead && d.aheadOfQuorum(ctx, at) {
 		if err := d.Apply(ctx, &state.ResetTime{}); err != nil {
 			return err
 		}

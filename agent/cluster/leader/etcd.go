@@ -76,7 +76,7 @@ func (d *Deps) autoCompactEtcd(ctx context.Context, last *time.Time) error {
 	if retention <= 0 || time.Since(*last) < retention/etcdCompactSteps {
 		return nil
 	}
-	revision := t.RevisionAt(d.Now().Add(-retention).UnixMilli())
+	revision := t.RevisionAt(d.Clock.Now().Add(-retention).UnixMilli())
 	if revision <= t.Meta(nil).Floor {
 		return nil
 	}

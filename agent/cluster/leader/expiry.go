@@ -78,7 +78,7 @@ func (d *Deps) expireKeys(ctx context.Context) {
 // the state's time reaches Until, so it needs a command only if a clock was set back.
 func (d *Deps) expireDelays(ctx context.Context) {
 	lapsed := func(delay kv.Delay) bool {
-		return delay.Length == 0 && delay.Until <= max(d.Machine.View().At, d.Now().UnixMilli())
+		return delay.Length == 0 && delay.Until <= max(d.Machine.View().At, d.Clock.Now().UnixMilli())
 	}
 	expire(ctx, d, new(deadline.Tracker[kv.Delay]), "lock delays", func(v *state.View, w *mvcc.Watch) iter.Seq2[kv.Delay, time.Duration] {
 		return func(yield func(kv.Delay, time.Duration) bool) {

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
@@ -84,9 +85,8 @@ type Deps struct {
 	Versions  Versions
 	LoneRule  LoneRule
 	Metrics   Metrics
-	// Now returns the wall-clock time.
-	Now    func() time.Time
-	Logger *slog.Logger
+	Clock     wallclock.Clock
+	Logger    *slog.Logger
 
 	// Autopilot holds the latest report on the health of the servers.
 	Autopilot *Autopilot

@@ -18,7 +18,7 @@ func (d *Deps) reapTombstones(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		index := d.Machine.View().KV.Reapable(d.Now().UnixMilli() - kv.TombstoneTTL)
+		index := d.Machine.View().KV.Reapable(d.Clock.Now().UnixMilli() - kv.TombstoneTTL)
 		if index == 0 {
 			continue
 		}

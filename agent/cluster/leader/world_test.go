@@ -132,7 +132,7 @@ func (w *world) deps() Deps {
 	w.current.Store(new(w.self))
 	return Deps{
 		Self: &w.current, Machine: w, Replica: w, Raft: w.servers, Removals: w.servers, Pool: w, Cluster: w, Inspector: w, Versions: w,
-		LoneRule: w, Metrics: w, Now: time.Now, Logger: slog.New(slog.NewTextHandler(w, nil)),
+		LoneRule: w, Metrics: w, Logger: slog.New(slog.NewTextHandler(w, nil)),
 		Autopilot: new(Autopilot), Sessions: new(Sessions), ZooKeeperSessions: new(deadline.Tracker[znode.SessionRef]),
 		Etcd: Etcd{Leases: new(deadline.Tracker[etcd.Lease])},
 	}

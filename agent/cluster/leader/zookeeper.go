@@ -44,7 +44,7 @@ func (d *Deps) reapZnodes(ctx context.Context) {
 		if search {
 			searched, empty = time.Now(), map[znode.NodeRef]bool{}
 		}
-		for reap := range tree.Reaps(d.Now().UnixMilli()) {
+		for reap := range tree.Reaps(d.Clock.Now().UnixMilli()) {
 			// Delete a container only if two consecutive searches found it empty. Watches on a
 			// container must survive a restart of the client that owns its only child.
 			reap.Nodes = slices.DeleteFunc(reap.Nodes, func(ref znode.NodeRef) bool {

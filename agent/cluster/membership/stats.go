@@ -191,7 +191,7 @@ func (i *Inspector) own() ServerStats {
 	stats := i.Node.Stats()
 	out := ServerStats{
 		Commit: stats.CommitIndex, LastIndex: stats.LastLogIndex, LastTerm: stats.LastLogTerm,
-		LastContact: i.Node.LastContact(), Full: i.Node.Full() != nil, Applied: i.Node.Applied(), Now: i.Replica.Now().UnixMilli(),
+		LastContact: i.Node.LastContact(), Full: i.Node.Full() != nil, Applied: i.Node.Applied(), Now: i.Replica.Clock.Now().UnixMilli(),
 		Cluster: i.Members.Cluster.Text(), Departing: i.Members.departing.Load(), Memory: new(i.Memory.Limit()), Recovery: i.Recovery.Account(),
 	}
 	if err := i.Replica.Trouble(); err != nil {

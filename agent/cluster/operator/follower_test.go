@@ -59,7 +59,7 @@ func (deafCaller) Reachable(string) bool { return true }
 // newServers returns the forwarding store of the agent id, which reaches the servers a and b
 // through calls.
 func newServers(id string, calls forward.Caller) *forward.Store {
-	return forwardtest.New(forward.Config{ID: id, Datacenter: "dc1", Pool: twoServers{}, Calls: calls, Hold: testHold, Now: time.Now})
+	return forwardtest.New(forward.Config{ID: id, Datacenter: "dc1", Pool: twoServers{}, Calls: calls, Hold: testHold})
 }
 
 // testHold is how long a request waits for a leader.
@@ -103,7 +103,7 @@ func newFollower(t *testing.T, query func(ctx context.Context, query []byte, eac
 		nodes = append(nodes, node)
 		servers := newServers(id, scripted{query: query})
 		follower = &Operator{Servers: servers, Server: &Server{Servers: servers, Replica: replicatest.New(replica.Config{
-			ID: id, Datacenter: "dc1", Machine: machine, Node: node, Leader: servers, Hold: testHold, Now: time.Now,
+			ID: id, Datacenter: "dc1", Machine: machine, Node: node, Leader: servers, Hold: testHold,
 		})}}
 	}
 	leader = nodes[0]

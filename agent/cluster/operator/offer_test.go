@@ -5,7 +5,6 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus"
@@ -29,7 +28,7 @@ func TestDivergedLeaderOffersNoState(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer node.Stop()
-		store := replicatest.New(replica.Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+		store := replicatest.New(replica.Config{ID: "a", Machine: machine, Node: node, Hold: testHold})
 		_, err = node.Bootstrap()
 		if err := errors.Join(err, node.WaitLeader(t.Context()), store.ApplyOwn(t.Context(), mvcc.WriteOptions{}, &kv.Set{Key: "key"})); err != nil {
 			t.Fatal(err)

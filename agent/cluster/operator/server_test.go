@@ -4,7 +4,6 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/muster-sd/muster/agent/cluster/leader"
 	"github.com/muster-sd/muster/agent/gossip"
@@ -36,7 +35,7 @@ func TestLeaderWithoutAReportListsAllServers(t *testing.T) {
 		defer stop()
 		s := &Server{
 			Name: "a", Members: namedByID{}, Inspector: namedByID{}, Autopilot: &leader.Autopilot{},
-			Replica: replicatest.New(replica.Config{ID: "a", Datacenter: "dc1", Machine: state.NewMachine(), Node: node, Hold: testHold, Now: time.Now}),
+			Replica: replicatest.New(replica.Config{ID: "a", Datacenter: "dc1", Machine: state.NewMachine(), Node: node, Hold: testHold}),
 		}
 		got, err := s.autopilotState(t.Context())
 		if err != nil || got.Healthy || len(got.Servers) != 2 {

@@ -123,7 +123,7 @@ func (m *Monitor) checkTwins(ctx context.Context) *CopyError {
 // if it has a leader, and has been running since before the move. That excludes a host that was
 // stopped for a real move and started again later.
 func (m *Monitor) isCopyOf(twin Status, moved time.Time) bool {
-	return moved.IsZero() || (twin.Leader != "" && twin.Account.Uptime > m.Now().Sub(moved).Abs())
+	return moved.IsZero() || (twin.Leader != "" && twin.Account.Uptime > m.Clock.Now().Sub(moved).Abs())
 }
 
 // isOutdatedBy reports whether this server must stop because twin, a process with the same node ID,

@@ -7,6 +7,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/wallclock/clocktest"
 )
 
 // fakeServer holds the surroundings of the server "a". A nil function gives an empty result.
@@ -28,13 +29,13 @@ type fakeServer struct {
 func (s *fakeServer) monitor() *Monitor {
 	m := &Monitor{
 		Dir: s.dir, Pool: s.pool, Address: s.address, Raft: s, Machine: state.NewMachine(), Cluster: s, Inspector: s.others, Outside: s.outside,
-		Gate: NewGate(), Now: s.now, Logger: discard,
+		Gate: NewGate(), Logger: discard,
 	}
 	if s.pool == nil {
 		m.Pool = fakePool{}
 	}
-	if s.now == nil {
-		m.Now = time.Now
+	if s.now != nil {
+		m.Clock = clocktest.Of(s.now)
 	}
 	return m
 }

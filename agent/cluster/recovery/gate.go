@@ -128,7 +128,7 @@ func (m *Monitor) mayHaveMissedRecovery() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	certainlyLed := m.lastLeaderWall.Add(-leaderRecordSlack)
-	return !m.lastLeaderWall.IsZero() && m.recovered.IsZero() && m.Now().Sub(certainlyLed) >= searchTime
+	return !m.lastLeaderWall.IsZero() && m.recovered.IsZero() && m.Clock.Now().Sub(certainlyLed) >= searchTime
 }
 
 // suspects returns the servers of the recovered clusters that may have replaced this one, as far as

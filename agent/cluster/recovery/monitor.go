@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/wallclock"
 )
 
 // Pool is the part of the gossip pool that a [Monitor] uses.
@@ -55,9 +56,8 @@ type Monitor struct {
 	// Searched is closed once this server has contacted all the agents that it knew at its start,
 	// which ends its search for a recovered cluster early. It may be nil, if the server cannot tell.
 	Searched <-chan struct{}
-	// Now returns the wall-clock time.
-	Now    func() time.Time
-	Logger *slog.Logger
+	Clock    wallclock.Clock
+	Logger   *slog.Logger
 
 	started     time.Time
 	recovered   time.Time // when this process recovered the cluster, or zero
@@ -145,7 +145,7 @@ func (m *Monitor) outages() (confirmed, ended, current Outages) {
 // wall clock nor a suspension of the machine looks like an outage. The caller must hold m.mu.
 func (m *Monitor) current() Outages {
 	if m.lastLeaderMono.IsZero() || time.Since(m.lastLeaderMono) >= searchTime {
-		return Outages{{m.lastLeaderWall, m.Now().Round(0)}}
+		return Outages{{m.lastLeaderWall, m.Clock.Now().Round(0)}}
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func (m *Monitor) Recovered() time.Duration {
 		return time.Since(m.recovered)
 	}
 	if self := m.Pool.Self(); !self.Recovered().IsZero() {
-		return m.Now().Sub(self.Recovered())
+		return m.Clock.Now().Sub(self.Recovered())
 	}
 	return 0
 }
@@ -180,7 +180,7 @@ func (m *Monitor) Recovered() time.Duration {
 // clock. The wall clock counts too, because the monotonic clock stands still while the machine is
 // suspended. The caller must hold m.mu.
 func (m *Monitor) isPaused() bool {
-	return m.current() != nil || m.Now().Sub(m.lastLeaderWall).Abs() >= searchTime
+	return m.current() != nil || m.Clock.Now().Sub(m.lastLeaderWall).Abs() >= searchTime
 }
 
 // hasHadLeader reports whether this process has known a leader.
@@ -245,7 +245,7 @@ func (m *Monitor) observe(ctx context.Context) {
 				m.ledSince = time.Now()
 			}
 			m.ended = slices.Concat(m.ended, m.current()).newest()
-			m.lastLeaderWall, m.lastLeaderMono = m.Now().Round(0), time.Now()
+			m.lastLeaderWall, m.lastLeaderMono = m.Clock.Now().Round(0), time.Now()
 			m.mu.Unlock()
 		}
 	}
@@ -262,7 +262,7 @@ func (m *Monitor) record(ctx context.Context) {
 		if len(current) > 0 || !m.hasLeader() {
 			continue
 		}
-		now := m.Now().Round(0)
+		now := m.Clock.Now().Round(0)
 		if len(ended) > 0 {
 			outages, proven := commonOutages(ended, m.Pool.Self().ID, m.voters(), Poll(ctx, statusTimeout, m.livePeers(), m.Inspector.RecoveryStatus))
 			if tries++; proven || tries == confirmTries {
@@ -326,7 +326,7 @@ func (m *Monitor) judge(ctx context.Context, r gossip.ForeignServer, a *relative
 	if err != nil || s.Cluster != r.Cluster {
 		return undecided, began
 	}
-	byAge := m.Now().Round(0).Add(-cmp.Or(s.Account.Age, s.Now.Sub(r.Recovered)))
+	byAge := m.Clock.Now().Round(0).Add(-cmp.Or(s.Account.Age, s.Now.Sub(r.Recovered)))
 	switch {
 	case outages.contains(r.Recovered):
 		began = r.Recovered

@@ -94,7 +94,7 @@ func (m *Monitor) completedMoves() map[string]Move {
 	completed := map[string]Move{}
 	for address, at := range m.formerAddresses() {
 		if index, known := m.forks[address]; known && !at.IsZero() {
-			completed[address] = Move{Index: index, Age: m.Now().Sub(at)}
+			completed[address] = Move{Index: index, Age: m.Clock.Now().Sub(at)}
 		}
 	}
 	return completed
@@ -113,7 +113,7 @@ func (m *Monitor) Arrived() time.Duration {
 	if last.IsZero() {
 		return 0
 	}
-	return max(m.Now().Sub(last), 1) // the clock may have been set back
+	return max(m.Clock.Now().Sub(last), 1) // the clock may have been set back
 }
 
 // formerAddresses returns the addresses at which this data directory was used before. The caller
@@ -136,7 +136,7 @@ func (m *Monitor) recordAddress(ctx context.Context) {
 			}
 		}
 		m.mu.Lock()
-		m.former = m.former.completed(m.Now().Add(-time.Since(m.started)).Round(0))
+		m.former = m.former.completed(m.Clock.Now().Add(-time.Since(m.started)).Round(0))
 		m.mu.Unlock()
 		err = m.Dir.write(forksFile, m.forks)
 	}

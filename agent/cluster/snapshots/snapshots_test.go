@@ -62,7 +62,7 @@ func (p perServer) Query(ctx context.Context, to string, r *rpc.QueryRequest, ea
 // newClient returns the Manager of a client agent that sends its requests to the servers a and b.
 func newClient(query func(ctx context.Context, to string, query []byte, each func(rpc.Reply) error) error) *Manager {
 	return New(Config{Servers: forwardtest.New(forward.Config{
-		ID: "c", Datacenter: "dc1", Pool: twoServers{}, Calls: perServer{query}, Hold: testHold, Now: time.Now,
+		ID: "c", Datacenter: "dc1", Pool: twoServers{}, Calls: perServer{query}, Hold: testHold,
 	})})
 }
 

@@ -13,7 +13,7 @@ import (
 // how those differ from the current tokens. Unless revive is true, it omits the tokens that this
 // cluster has deleted. caller is the secret of the operator's token.
 func (a *Manager) planTokens(view *state.View, caller string, revive bool, report *apitype.RestoreReport) *state.View {
-	current, now := a.Replica.Machine.View(), a.Replica.Now().UnixNano()
+	current, now := a.Replica.Machine.View(), a.Replica.Clock.Now().UnixNano()
 	var edits state.TokenEdits
 	if !revive {
 		edits = view.PlanTokens(current, acl.Secret(caller), a.Servers.Datacenter, now)
@@ -31,7 +31,7 @@ func (a *Manager) planTokens(view *state.View, caller string, revive bool, repor
 // reportLateDeletions adds the tokens to the report that were deleted while the snapshot was being
 // uploaded, and that the restore has therefore omitted too. planned has the uploaded tokens.
 func (a *Manager) reportLateDeletions(planned *acl.Table, report *apitype.RestoreReport) {
-	for _, t := range planned.MissingFrom(a.Replica.Machine.View().ACL, a.Replica.Now().UnixNano()) {
+	for _, t := range planned.MissingFrom(a.Replica.Machine.View().ACL, a.Replica.Clock.Now().UnixNano()) {
 		addToken(&report.OmittedTokens, &report.OmittedTokenCount, t)
 	}
 }

@@ -34,7 +34,7 @@ type testServer struct {
 
 func newServer(n byte, cluster string, history int64) *testServer {
 	s := &testServer{self: member(n, gossip.RoleServer, cluster), cluster: cluster, history: history, started: time.Now().Add(-time.Hour)}
-	s.Responder = &Responder{Raft: s, Members: s, Cluster: s, History: s, Servers: s, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}
+	s.Responder = &Responder{Raft: s, Members: s, Cluster: s, History: s, Servers: s, Logger: slog.New(slog.DiscardHandler)}
 	s.leader.Store(s)
 	s.term.Store(1)
 	s.last.Store(10)
@@ -114,7 +114,7 @@ type testAgent struct {
 func newAgent(t *testing.T, path string, reachable ...*testServer) *testAgent {
 	a := &testAgent{reachable: reachable, excluded: map[netip.AddrPort]bool{}}
 	a.Witness = Open(Config{
-		Path: path, Pool: agentPool{a}, Outside: a, Moved: func() {}, Now: time.Now, Logger: slog.New(slog.DiscardHandler), JoinInterval: time.Second,
+		Path: path, Pool: agentPool{a}, Outside: a, Moved: func() {}, Logger: slog.New(slog.DiscardHandler), JoinInterval: time.Second,
 		Disconnect: func(string) { a.change(func() { a.disconnected++ }) },
 		JoinList: func(context.Context) (all []netip.AddrPort) {
 			for _, s := range reachable {

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock"
 )
 
 // Raft is the part of a server's [consensus.Node] that a [Responder] uses.
@@ -63,9 +64,8 @@ type Responder struct {
 	Cluster Cluster
 	History History
 	Servers Servers
-	// Now returns the wall-clock time.
-	Now    func() time.Time
-	Logger *slog.Logger
+	Clock   wallclock.Clock
+	Logger  *slog.Logger
 
 	saving   sync.Mutex                // held while the file at Path is written
 	joined   atomic.Pointer[time.Time] // by the monotonic clock
@@ -80,7 +80,7 @@ type joinRecord struct{ Joined time.Time }
 // Load reads the time of an operator's latest join.
 func (s *Responder) Load() {
 	if at := readFile[joinRecord](s.Path).Joined; !at.IsZero() {
-		s.joined.Store(new(time.Now().Add(-max(s.Now().Sub(at), 0))))
+		s.joined.Store(new(time.Now().Add(-max(s.Clock.Now().Sub(at), 0))))
 	}
 }
 
@@ -111,7 +111,7 @@ func (s *Responder) Join(join func() error) error {
 func (s *Responder) saveJoin() error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
-	return writeFile(s.Path, joinRecord{s.Now().Add(-time.Since(*s.joined.Load()))})
+	return writeFile(s.Path, joinRecord{s.Clock.Now().Add(-time.Since(*s.joined.Load()))})
 }
 
 // Serve serves [method.Witness].
@@ -209,7 +209,7 @@ func (s *Responder) state(ctx context.Context, r Request, arrived time.Time) (St
 		out = Statement{
 			Cluster: cluster, Lacks: lacks, Position: s.latestPosition(),
 			Led: s.History.Led(), Recovered: s.History.Recovered(), Arrived: s.History.Arrived(),
-			Now: s.Now(), RecoveredAt: self.Recovered(),
+			Now: s.Clock.Now(), RecoveredAt: self.Recovered(),
 		}
 		out.Voters, out.Live = s.addresses()
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/internal/incident"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock"
 )
 
 // Pool is the part of a client agent's gossip pool that a [Witness] uses.
@@ -50,9 +51,8 @@ type Config struct {
 	JoinList     func(ctx context.Context) []netip.AddrPort
 	JoinInterval time.Duration
 	// Moved is called after the agent has accepted servers that do not continue its memory.
-	Moved func()
-	// Now returns the wall-clock time.
-	Now    func() time.Time
+	Moved  func()
+	Clock  wallclock.Clock
 	Logger *slog.Logger
 }
 
@@ -155,7 +155,7 @@ var errNoLeader = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 // receive handles a server's reply to a request that the agent sent at the given time. It returns
 // nil if the agent may use that server.
 func (w *Witness) receive(ctx context.Context, reply []byte, sent time.Time) error {
-	s := &received{latest: w.Now().Round(0)}
+	s := &received{latest: w.Clock.Now().Round(0)}
 	if err := json.Unmarshal(reply, &s.Statement); err != nil {
 		return fmt.Errorf("cannot decode a server's statement about its cluster: %w", err)
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock"
 )
 
 // Reader evaluates queries of the replicated state.
@@ -76,7 +77,7 @@ type Config struct {
 	}
 	// Members lists the members that gossip reports as failed or left.
 	Members interface{ GoneNames() []string }
-	Now     func() time.Time
+	Clock   wallclock.Clock
 	Logger  *slog.Logger
 }
 

@@ -84,7 +84,7 @@ func remember(t *testing.T, test func(t *testing.T, l *tellingLookup, r *Cache))
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		l := &tellingLookup{index: 1, entries: map[string]int{"web": 1}, changed: make(chan struct{})}
-		test(t, l, New(ctx, l, Servers{}, &Counts{}, Config{Members: steadyAgent{}, Caches: cachetest.Pool(), Now: time.Now}))
+		test(t, l, New(ctx, l, Servers{}, &Counts{}, Config{Members: steadyAgent{}, Caches: cachetest.Pool()}))
 		cancel()
 		synctest.Wait()
 	})
@@ -237,7 +237,7 @@ func TestCopiesAreBoundedInBytes(t *testing.T) {
 		const fit = 64
 		ctx, cancel := context.WithCancel(t.Context())
 		from := largeResults{strings.Repeat("x", maxFollowedBytes/fit)}
-		c := New(ctx, from, Servers{}, &Counts{}, Config{Members: steadyAgent{}, Caches: cachetest.Pool(), Now: time.Now})
+		c := New(ctx, from, Servers{}, &Counts{}, Config{Members: steadyAgent{}, Caches: cachetest.Pool()})
 		for i := range 2 * fit {
 			value, _, err := c.Read(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}, &health.ServiceQuery{Service: fmt.Sprint(i)})
 			if err != nil || value != from.value {

@@ -77,7 +77,7 @@ func withCache(t *testing.T, test func(*cacheFixture)) {
 			meta: mvcc.Meta{Index: 100, KnownLeader: true, Generation: mvcc.Generation{Known: true, Cluster: 1}},
 		}
 		f.config = Config{
-			Dir: t.TempDir(), Datacenter: "dc1", MaxAge: 72 * time.Hour, ACLs: true, Now: time.Now, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
+			Dir: t.TempDir(), Datacenter: "dc1", MaxAge: 72 * time.Hour, ACLs: true, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
 			Tokens: steadyAgent{}, Members: f, Caches: cachetest.Pool(),
 		}
 		f.start()

@@ -112,7 +112,7 @@ func newHistory(t *testing.T, seed int) *history {
 		running: map[string]bool{}, known: map[string]bool{}, relisted: map[string]bool{}, doubtful: map[string]time.Time{}, promised: map[string]time.Time{},
 		servers: &modelServers{changed: make(chan struct{})},
 		config: Config{
-			Dir: t.TempDir(), Datacenter: "dc1", MaxAge: 72 * time.Hour, ACLs: true, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+			Dir: t.TempDir(), Datacenter: "dc1", MaxAge: 72 * time.Hour, ACLs: true, Logger: slog.New(slog.DiscardHandler),
 			Tokens: steadyAgent{}, Members: steadyAgent{}, Caches: cachetest.Pool(),
 		},
 	}

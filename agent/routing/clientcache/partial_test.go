@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock/clocktest"
 )
 
 // After a snapshot restore has removed a token, the agent turns to a server that has not applied
@@ -46,7 +47,7 @@ func TestEarlyClockDoesNotMakeNewServersAnotherCluster(t *testing.T) {
 			time.Sleep(10 * time.Minute)
 			f.wipe("", nil)
 			f.meta.Lineage.Age = time.Minute
-			f.config.Now = func() time.Time { return time.Now().Add(-24 * time.Hour) }
+			f.config.Clock = clocktest.Of(func() time.Time { return time.Now().Add(-24 * time.Hour) })
 		})
 		f.want("a b (2 held)")
 	})

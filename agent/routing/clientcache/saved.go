@@ -15,7 +15,7 @@ func (t *table) toWall(at time.Time) time.Time {
 	if at.IsZero() {
 		return at
 	}
-	return t.config.Now().Add(time.Until(at))
+	return t.config.Clock.Now().Add(time.Until(at))
 }
 
 // fromWall converts a wall-clock time from the cache file to monotonic time. The result is at most
@@ -24,7 +24,7 @@ func (t *table) fromWall(at time.Time, limit time.Duration) time.Time {
 	if at.IsZero() {
 		return at
 	}
-	return time.Now().Add(min(at.Sub(t.config.Now()), limit))
+	return time.Now().Add(min(at.Sub(t.config.Clock.Now()), limit))
 }
 
 // contents returns the data to save in the cache file. It first removes expired entries, because
@@ -45,7 +45,7 @@ func (t *table) contents() *savedCache {
 		s := savedEntry{
 			q: e.q, value: value, Datacenter: e.key.datacenter, TokenHash: e.key.hash().token,
 			Index: e.meta.Index, InDNS: e.inDNS, Filtered: e.meta.Filtered, Generation: e.meta.Generation, Accepted: o.accepted.generation,
-			Current: t.config.Now().Add(-e.age()), Used: t.toWall(e.used), TokenHeldUntil: t.toWall(o.heldUntil), TokenUndone: o.undone,
+			Current: t.config.Clock.Now().Add(-e.age()), Used: t.toWall(e.used), TokenHeldUntil: t.toWall(o.heldUntil), TokenUndone: o.undone,
 		}
 		if e.hold != nil {
 			for _, i := range e.hold.items {
@@ -63,7 +63,7 @@ func (t *table) load(saved *savedCache) {
 	t.state = origin{generation: saved.Generation, index: saved.Began, inexact: true, alive: t.fromWall(saved.Alive, 0)}
 	// If the saved time lies in the future, the clock was set back. Discard that time, because any
 	// other cluster may have begun since the file was saved.
-	if saved.Alive.After(t.config.Now()) {
+	if saved.Alive.After(t.config.Clock.Now()) {
 		t.state.alive = time.Time{}
 	}
 	t.lostAt, t.restoredAt = t.fromWall(saved.LostAt, 0), t.fromWall(saved.RestoredAt, 0)

@@ -106,7 +106,7 @@ func (t *table) checkOwner(e *entry, followed bool) error {
 		granted, _ = grants.value.(*acl.Granted)
 	}
 	switch {
-	case granted != nil && granted.ExpiresAt != 0 && t.config.Now().UnixNano() >= granted.ExpiresAt:
+	case granted != nil && granted.ExpiresAt != 0 && t.config.Clock.Now().UnixNano() >= granted.ExpiresAt:
 		return &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
 	case followed:
 	case granted == nil && e.owner.heldUntil.IsZero(), granted != nil && grants.suspect:

@@ -26,7 +26,7 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 		return refusal.Split()
 	}
 	defer s.Metrics.Command(cmd, time.Now())
-	command, err := state.Encode(cmd, s.Now().UnixMilli(), o.Origin)
+	command, err := state.Encode(cmd, s.Clock.Now().UnixMilli(), o.Origin)
 	if err != nil {
 		return state.Result{}, err
 	}

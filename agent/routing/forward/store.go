@@ -25,6 +25,7 @@ import (
 	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/limit/fair"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/wallclock"
 )
 
 // Caller sends RPCs to servers, which it addresses by node ID.
@@ -68,9 +69,8 @@ type Config struct {
 	Incidents interface{ RateLimited() }
 	// Hold is the hold timeout: how long a request is retried while no server, or no leader, is
 	// available.
-	Hold time.Duration
-	// Now returns the wall-clock time.
-	Now func() time.Time
+	Hold  time.Duration
+	Clock wallclock.Clock
 	// Caches is the memory that the agent's caches share. It is nil for a temporary store, which the
 	// pool would keep in memory.
 	Caches *cache.Pool

@@ -18,7 +18,7 @@ const testHold = 7 * time.Second
 // newStore returns the Store of an agent with the ID "c".
 func newStore(p Pool, hold time.Duration) *Store {
 	return New(Config{
-		ID: "c", Datacenter: "dc1", Pool: p, Calls: deafCaller{}, Hold: hold, Now: time.Now,
+		ID: "c", Datacenter: "dc1", Pool: p, Calls: deafCaller{}, Hold: hold,
 		Timing: quiet{}, Versions: quiet{}, Metrics: quiet{}, Incidents: quiet{},
 	})
 }

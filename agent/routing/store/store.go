@@ -85,7 +85,7 @@ func New(ctx context.Context, c Config) *Store {
 	s.cache = clientcache.New(ctx, servers, c.Forward.AsSubscribed(), c.CacheCounts, c.Cache)
 	s.backend, s.cached, s.discovery = c.Forward, s.cache, through{s.cache, servers}
 	if c.Tokens != nil {
-		s.access = access.Client(c.Cache.Caches, c.Node, c.Tokens.Recovery, s, s.cache, c.Forward, c.Down, c.Cache.Now)
+		s.access = access.Client(c.Cache.Caches, c.Node, c.Tokens.Recovery, s, s.cache, c.Forward, c.Down, c.Cache.Clock.Now)
 	}
 	return s
 }
