@@ -56,7 +56,7 @@ func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, e
 		return a, err
 	}
 	a.rights = enforce.New(enforce.Config{
-		Datacenter: c.Datacenter, Open: c.ACL.Open, ListKeys: c.ACL.ListKeys, Clock: p.network.Clock, Ask: issuers.New().Ask,
+		Datacenter: c.Datacenter, Open: c.ACL.Open, ListKeys: c.ACL.ListKeys, Clock: p.hooks.Clock, Ask: issuers.New().Ask,
 		Caches: p.caches,
 	})
 	return a, nil

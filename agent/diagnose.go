@@ -18,7 +18,7 @@ func newDoctor(p *process, g *gossipLayer, calls *callLayer, v *serverServices, 
 		Store: st, Inspector: v.inspector, Operator: newOperator(p, calls, v, st), Access: st.Access(),
 		Running: &p.reload.running, Witness: calls.witness, Responder: v.responder, Logger: p.logger,
 		Surveyor: &doctor.Surveyor{
-			Inbox: g.surveys, Members: g.members, Servers: calls.forward, Server: c.Server, Now: p.network.Clock.Now,
+			Inbox: g.surveys, Members: g.members, Servers: calls.forward, Server: c.Server, Now: p.hooks.Clock.Now,
 		},
 	}
 	if c.Server {
@@ -50,7 +50,7 @@ func (a *Agent) newProber() *doctor.Prober {
 // agent.
 func newConsumerTable(p *process, st *store.Store) *consumers.Table {
 	table := consumers.NewTable(consumers.IdentifyWith(st.Access()))
-	table.Shrink(p.network.shrink())
+	table.Shrink(p.hooks.shrink())
 	return table
 }
 

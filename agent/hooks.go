@@ -17,10 +17,9 @@ import (
 	"github.com/muster-sd/muster/internal/wallclock"
 )
 
-// Network holds the hooks that tests use to control an agent. Despite its name, it covers more than
-// the network: it also has hooks for the disk, the clock, the heap size, cache capacities, protocol
+// Hooks let tests control an agent's network, disk, clock, heap size, cache capacities, protocol
 // versions and ACLs. Every field is optional.
-type Network struct {
+type Hooks struct {
 	// Gossip filters gossip packets and streams. If it is nil, all traffic passes.
 	Gossip gossip.Filter
 	// GossipAddr overrides the configured listen address of gossip.
@@ -65,32 +64,32 @@ type Network struct {
 	Enforcer replica.Enforcer
 }
 
-func (n *Network) host() portwatch.Host {
-	if n.Host != nil {
-		return n.Host
+func (h *Hooks) host() portwatch.Host {
+	if h.Host != nil {
+		return h.Host
 	}
 	return new(portwatch.Kernel)
 }
 
-func (n *Network) probes() portwatch.Network {
-	if n.Probes != nil {
-		return n.Probes
+func (h *Hooks) probes() portwatch.Network {
+	if h.Probes != nil {
+		return h.Probes
 	}
 	return new(portwatch.Kernel)
 }
 
-func (n *Network) liveHeap() int64 {
-	if n.LiveHeap != nil {
-		return n.LiveHeap()
+func (h *Hooks) liveHeap() int64 {
+	if h.LiveHeap != nil {
+		return h.LiveHeap()
 	}
 	return memory.Live()
 }
 
-func (n *Network) shrink() int { return max(n.Shrink, 1) }
+func (h *Hooks) shrink() int { return max(h.Shrink, 1) }
 
 // bootID returns the boot ID of the host if a test simulates the host, and "" otherwise.
-func (n *Network) bootID() string {
-	if host, ok := n.Host.(interface{ BootID() string }); ok {
+func (h *Hooks) bootID() string {
+	if host, ok := h.Host.(interface{ BootID() string }); ok {
 		return host.BootID()
 	}
 	return ""

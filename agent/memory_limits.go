@@ -13,8 +13,8 @@ func (p *process) openBudget() {
 	p.memory = &memory.Detector{Configured: p.config.MemoryBytes}
 	p.budget = memory.NewAgentBudget(p.memory.Limit)
 	p.caches = cache.NewPool(
-		func() int64 { return p.memory.Limit().Caches(p.config.Server) / int64(p.network.shrink()) },
-		func() bool { return p.network.liveHeap() > p.memory.Limit().Crowded() })
+		func() int64 { return p.memory.Limit().Caches(p.config.Server) / int64(p.hooks.shrink()) },
+		func() bool { return p.hooks.liveHeap() > p.memory.Limit().Crowded() })
 }
 
 // addMemoryGauges adds gauges for the memory limit and the memory in use to the map to. local is

@@ -23,7 +23,7 @@ func newSharedMember(p *process, n *identity, servers *forward.Store, r *replica
 	c, logger := p.config, p.componentLogger("shared_node")
 	options := check.Options{
 		Guard: &sharednode.Guard{Address: c.AdvertiseAddr, Listeners: listenAddrs(c), Settings: &p.reload.running},
-		Certs: checkCerts(c, n), Network: p.network.CheckNetwork, Ports: p.listeners, Prober: p.prober,
+		Certs: checkCerts(c, n), Network: p.hooks.CheckNetwork, Ports: p.listeners, Prober: p.prober,
 		OutputMaxSize: c.CheckOutputMaxSize, Logger: logger,
 	}
 	return sharednode.New(sharednode.Config{

@@ -54,10 +54,10 @@ func Reconnect(interval time.Duration) Option {
 }
 
 // Lifetime shortens the built-in periods that last for days and cannot be configured; see
-// [agent.Network].
+// [agent.Hooks].
 func Lifetime(d time.Duration) Option { return func(s *settings) { s.lifetime = d } }
 
-// Shrink divides the capacities of buffers that take hours to fill; see [agent.Network].
+// Shrink divides the capacities of buffers that take hours to fill; see [agent.Hooks].
 func Shrink(factor int) Option { return func(s *settings) { s.shrink = factor } }
 
 // Needs overrides the minimum protocol version that commands require of all servers.

@@ -43,7 +43,7 @@ func AgentOptions(t *testing.T, hcl string) agent.Options {
 	l.DNSPackets = []net.PacketConn{packets}
 	return agent.Options{
 		Config: cfg, Logger: slog.New(slog.DiscardHandler), Listeners: l,
-		Network: agent.Network{GossipAddr: netip.MustParseAddrPort("127.0.0.1:0")},
+		Hooks: agent.Hooks{GossipAddr: netip.MustParseAddrPort("127.0.0.1:0")},
 	}
 }
 

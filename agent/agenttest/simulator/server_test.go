@@ -169,7 +169,7 @@ func (s *server) start() {
 	}
 	p.agent, err = agent.New(agent.Options{
 		Config: cfg, Listeners: sockets, Logger: slog.New(logHandler{p: p}),
-		Network: agent.Network{
+		Hooks: agent.Hooks{
 			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, CheckNetwork: dialFunc(dialCheck), Host: bootedHost{p.host, s.boots}, Probes: p.host, Reconnect: time.Second,
 			Protocol: protocol, LiveHeap: func() int64 { return 0 }, Machine: func(m *state.Machine) { p.machine = m },
 			Clock:        clocktest.Of(func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) }),

@@ -57,7 +57,7 @@ func TestTakeOverConsulClient(t *testing.T) {
 	for range 2 {
 		before := readTree(t, dir)
 		busy := integration.ClientOptions(t, dir, log, hcl+"\nnode_id = \""+token+`"`)
-		busy.Network.GossipAddr = netip.MustParseAddrPort(server.GossipAddr())
+		busy.Hooks.GossipAddr = netip.MustParseAddrPort(server.GossipAddr())
 		if _, err := agent.New(busy); err == nil || !maps.Equal(before, readTree(t, dir)) {
 			t.Fatalf("with its gossip port in use, the agent must fail and change nothing; got %v", err)
 		}

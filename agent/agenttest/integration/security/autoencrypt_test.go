@@ -108,7 +108,7 @@ func TestAutoEncrypt(t *testing.T) {
 	}
 	restart := func() (stop func()) {
 		o := integration.ClientOptions(t, dir, log, hcl)
-		o.Network.GossipAddr = netip.AddrPortFrom(o.Network.GossipAddr.Addr(), uint16(ports[1]))
+		o.Hooks.GossipAddr = netip.AddrPortFrom(o.Hooks.GossipAddr.Addr(), uint16(ports[1]))
 		_, stop = integration.RunClient(t, o)
 		return stop
 	}
