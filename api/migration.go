@@ -97,5 +97,5 @@ func (c *call) applyMigration(cmd any) (*migration.Status, error) {
 	if err != nil {
 		return nil, invalidAs400(err)
 	}
-	return c.h.MigrationStatus(result)
+	return c.h.Payloads.MigrationStatus(result)
 }

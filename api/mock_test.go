@@ -18,7 +18,6 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/health/migration"
 	"github.com/muster-sd/muster/internal/limit/cache/cachetest"
 	"github.com/muster-sd/muster/internal/limit/memory"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -330,8 +329,8 @@ func (m *mocks) deps() Deps {
 		Config: m.config, Store: m, Status: &m.status, Local: &m.local, Agent: &m.agent, Operator: &m.operator, Snapshots: &m.snapshots,
 		Keyring: m.keyring, Events: m.events, Telemetry: &m.measure, Logger: slog.New(slog.DiscardHandler),
 		Settings: quiet, Remote: quiet, Federation: quiet, Doctor: quiet, Why: quiet, Surveyor: quiet, Incidents: quiet, Consumers: quiet,
-		MigrationStatus: state.Payload[migration.Status], DrainEffect: state.Payload[health.DrainEffect],
-		Budget: memory.NewAgentBudget(func() memory.Limit { return memory.None }), Caches: cachetest.Pool(),
+		Payloads: state.Results{},
+		Budget:   memory.NewAgentBudget(func() memory.Limit { return memory.None }), Caches: cachetest.Pool(),
 	}
 }
 

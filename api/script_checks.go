@@ -18,7 +18,7 @@ const textAnonymousScript = "Permission denied: an anonymous client on another h
 func (c *call) mayRunCommands(checks ...check.Definition) error {
 	config := &c.h.Config
 	switch {
-	case config.OnThisHost == nil, !slices.ContainsFunc(checks, func(d check.Definition) bool { return d.RunsCommand() }):
+	case config.ThisHost == nil, !slices.ContainsFunc(checks, func(d check.Definition) bool { return d.RunsCommand() }):
 		return nil
 	case len(config.AllowWriteFrom) > 0: // [call.mayWrite] has found the client in that list
 		return nil
@@ -30,7 +30,7 @@ func (c *call) mayRunCommands(checks ...check.Definition) error {
 	// A request over a Unix socket has no IP address. A request with an Origin comes from a web page,
 	// whose author is on another host even if the browser is on this one.
 	from, err := netip.ParseAddrPort(c.r.RemoteAddr)
-	if err != nil || (c.r.Header.Get("Origin") == "" && config.OnThisHost(from.Addr().Unmap().WithZone(""))) {
+	if err != nil || (c.r.Header.Get("Origin") == "" && config.ThisHost.Contains(from.Addr().Unmap().WithZone(""))) {
 		return nil
 	}
 	if a, err := c.caller(); err != nil || (a != nil && a.Accessor != acl.AnonymousAccessor) {

@@ -42,7 +42,7 @@ func TestScriptChecksFromOtherHosts(t *testing.T) {
 			h.Access = nil
 		}
 		if !c.disabled {
-			h.Config.OnThisHost = func(a netip.Addr) bool { return a == netip.MustParseAddr("127.0.0.1") }
+			h.Config.ThisHost = netip.MustParsePrefix("127.0.0.1/32")
 		}
 		if c.listed {
 			h.Config.AllowWriteFrom = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}

@@ -159,7 +159,7 @@ func newServer(t testing.TB, lookup Lookup, change ...func(*Config)) *Server {
 		Clock:      clocktest.Of(func() time.Time { return time.Unix(1700000000, 0) }),
 		Random:     &lockedSource{pcg: rand.NewPCG(1, 2)},
 
-		Caches: cachetest.Pool(), ResultBytes: func(any) int { return 0 },
+		Caches: cachetest.Pool(), Results: sizeFunc(func(any) int { return 0 }),
 		Consumers: unrecorded{}, Metrics: fakeMetrics{}, Incidents: unrecorded{}, Logger: slog.New(slog.DiscardHandler),
 	}
 	for _, f := range change {
@@ -171,6 +171,11 @@ func newServer(t testing.TB, lookup Lookup, change ...func(*Config)) *Server {
 	}
 	return s
 }
+
+// sizeFunc estimates the sizes of results.
+type sizeFunc func(result any) int
+
+func (f sizeFunc) Size(result any) int { return f(result) }
 
 // question returns a query as a resolver sends it.
 func question(name, qtype string) *dns.Msg {

@@ -23,13 +23,13 @@ func TestPlanIsComputedOnceForEachChange(t *testing.T) {
 	computed := 0
 	s = newServer(t, lookup, func(c *Config) {
 		c.Caches = pool
-		c.ResultBytes = func(any) int { // is called once for each new plan
+		c.Results = sizeFunc(func(any) int { // is called once for each new plan
 			computed++
 			if computed == 1 {
 				ask()
 			}
 			return planBytes
-		}
+		})
 	})
 	for change := range 2 {
 		computed = 0

@@ -185,7 +185,7 @@ func ignoredChecksChangeNothing(s *randomService, _ []Share) error {
 	}
 	healthy, ignoring := *s, s.caller
 	healthy.statuses = append([]Status{Passing}, s.statuses[1:]...)
-	ignoring.Ignores = func(c *Check) bool { return c.ID == "0" }
+	ignoring.Ignored = []string{"0"}
 	return sameFractions(selected(s, ignoring), selected(&healthy, s.caller))
 }
 

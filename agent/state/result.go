@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/migration"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -98,3 +99,19 @@ func EditPayload[T any](r Result, edit func(*T)) Result {
 	r.Payload, r.Err = edited.Payload, edited.Err
 	return r
 }
+
+// Results decodes and measures results for the front ends, which cannot import this package.
+type Results struct{}
+
+// MigrationStatus returns the [Payload] of a migration command.
+func (Results) MigrationStatus(r Result) (*migration.Status, error) {
+	return Payload[migration.Status](r)
+}
+
+// DrainEffect returns the [Payload] of a command that sets or deletes a drain.
+func (Results) DrainEffect(r Result) (*health.DrainEffect, error) {
+	return Payload[health.DrainEffect](r)
+}
+
+// Size returns [QueryResultSize].
+func (Results) Size(result any) int { return QueryResultSize(result) }

@@ -41,9 +41,7 @@ type Found struct {
 
 // Caller returns the value to pass to [health.Distribute] together with f.Entries. It treats the
 // checks that the query ignores as passing.
-func (f *Found) Caller() health.Caller {
-	return health.Caller{Ignores: func(c *health.Check) bool { return slices.Contains(f.Ignored, c.ID) }}
-}
+func (f *Found) Caller() health.Caller { return health.Caller{Ignored: f.Ignored} }
 
 // Execute executes a prepared query against the given tables. It returns the result, and the index
 // of the last change that the result depends on. It does not fail over to other datacenters. A
@@ -65,9 +63,9 @@ func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint6
 	if q.findsNothing(e) {
 		return found, index
 	}
-	caller := health.Caller{OnlyPassing: s.OnlyPassing, Reaches: s.selects}
+	caller := health.Caller{OnlyPassing: s.OnlyPassing, Ignored: s.IgnoreCheckIDs, Reaches: s.selects}
 	if len(s.IgnoreCheckIDs) > 0 {
-		caller.Ignores, found.Ignored = func(c *health.Check) bool { return slices.Contains(s.IgnoreCheckIDs, c.ID) }, s.IgnoreCheckIDs
+		found.Ignored = s.IgnoreCheckIDs
 	}
 	// Select ignores the policy's MinHealthyPercent. A prepared query fails over to another
 	// datacenter instead of returning failed instances.

@@ -110,18 +110,27 @@ type testAgent struct {
 	disconnected int
 }
 
+// joining is the [Agent] of a testAgent whose retry_join names the given servers.
+type joining struct {
+	agent   *testAgent
+	servers []*testServer
+}
+
+func (j joining) Disconnect(string) { j.agent.change(func() { j.agent.disconnected++ }) }
+func (joining) Moved()              {}
+
+func (j joining) JoinList(context.Context) (all []netip.AddrPort) {
+	for _, s := range j.servers {
+		all = append(all, s.self.AddrPort())
+	}
+	return all
+}
+
 // newAgent starts an agent whose retry_join names all reachable servers.
 func newAgent(t *testing.T, path string, reachable ...*testServer) *testAgent {
 	a := &testAgent{reachable: reachable, excluded: map[netip.AddrPort]bool{}}
 	a.Witness = Open(Config{
-		Path: path, Pool: agentPool{a}, Outside: a, Moved: func() {}, Logger: slog.New(slog.DiscardHandler), JoinInterval: time.Second,
-		Disconnect: func(string) { a.change(func() { a.disconnected++ }) },
-		JoinList: func(context.Context) (all []netip.AddrPort) {
-			for _, s := range reachable {
-				all = append(all, s.self.AddrPort())
-			}
-			return all
-		},
+		Path: path, Pool: agentPool{a}, Outside: a, Agent: joining{a, reachable}, Logger: slog.New(slog.DiscardHandler), JoinInterval: time.Second,
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup

@@ -118,7 +118,7 @@ func (w *Witness) refuse(server Server, reason Reason) error {
 	}
 	w.mu.Unlock()
 	if !known { // later, the connection may lead to a former server that has the same node ID
-		w.Disconnect(server.ID)
+		w.Agent.Disconnect(server.ID)
 	}
 	if fits && !known {
 		signal(w.askSoon) // tells the server of the refusal

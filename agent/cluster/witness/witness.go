@@ -35,6 +35,17 @@ type Outside interface {
 	Call(ctx context.Context, id, address string, query []byte) ([]byte, error)
 }
 
+// Agent is the client agent to which a [Witness] belongs.
+type Agent interface {
+	// Disconnect is called when the agent begins to refuse a server, and must close the agent's RPC
+	// connections to that server.
+	Disconnect(id string)
+	// JoinList returns the gossip addresses to which retry_join leads. It may call a cloud's API.
+	JoinList(ctx context.Context) []netip.AddrPort
+	// Moved is called after the agent has accepted servers that do not continue its memory.
+	Moved()
+}
+
 // Config holds the dependencies of a [Witness].
 type Config struct {
 	// Path is the file for the memory. If it is empty, the memory is not saved.
@@ -43,17 +54,11 @@ type Config struct {
 	Datacenter string
 	Pool       Pool
 	Outside    Outside
-	// Disconnect is called when the agent begins to refuse a server, and must close the agent's RPC
-	// connections to that server.
-	Disconnect func(id string)
-	// JoinList returns the gossip addresses to which retry_join leads. It may call a cloud's API,
-	// so its result is reused for JoinInterval.
-	JoinList     func(ctx context.Context) []netip.AddrPort
+	Agent      Agent
+	// JoinInterval is how long the result of [Agent.JoinList] is reused.
 	JoinInterval time.Duration
-	// Moved is called after the agent has accepted servers that do not continue its memory.
-	Moved  func()
-	Clock  wallclock.Clock
-	Logger *slog.Logger
+	Clock        wallclock.Clock
+	Logger       *slog.Logger
 }
 
 // Witness holds a client agent's memory of its cluster, and decides which servers the agent uses.
@@ -179,7 +184,7 @@ func (w *Witness) receive(ctx context.Context, reply []byte, sent time.Time) err
 	return nil
 }
 
-// lookUpJoinList returns the result of [Config.JoinList]. The result is invalid if ctx is done.
+// lookUpJoinList returns the result of [Agent.JoinList]. The result is invalid if ctx is done.
 func (w *Witness) lookUpJoinList(ctx context.Context) []netip.AddrPort {
 	select {
 	case w.lookupLock <- struct{}{}:
@@ -190,7 +195,7 @@ func (w *Witness) lookUpJoinList(ctx context.Context) []netip.AddrPort {
 	if w.lookedUp.IsZero() || time.Since(w.lookedUp) >= w.JoinInterval {
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		if found := w.JoinList(limited); ctx.Err() == nil {
+		if found := w.Agent.JoinList(limited); ctx.Err() == nil {
 			w.joinList, w.lookedUp = found, time.Now()
 		}
 	}
@@ -212,7 +217,7 @@ func (w *Witness) accept(s *received) {
 	}
 	if moved {
 		w.readmitAll()
-		w.Moved()
+		w.Agent.Moved()
 	}
 }
 
@@ -227,7 +232,7 @@ func (w *Witness) forget() {
 	w.mu.Unlock()
 	if remembered {
 		w.readmitAll()
-		w.Moved()
+		w.Agent.Moved()
 	}
 }
 

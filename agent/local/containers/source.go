@@ -20,12 +20,17 @@ type Registry interface {
 	CheckState(id string) (local.CheckState, bool)
 }
 
+// System is the host on which the agent runs.
+type System interface {
+	// Connect returns a client for the Docker engine. It is called again after each failure.
+	Connect(context.Context) (Engine, error)
+	// Addresses returns the IPv4 addresses of the agent's interfaces.
+	Addresses() ([]netip.Addr, error)
+}
+
 // Config configures a [Source]. All fields are required.
 type Config struct {
-	// Connect returns a client for the Docker engine. It is called again after each failure.
-	Connect func(context.Context) (Engine, error)
-	// Addresses returns the IPv4 addresses of the agent's interfaces.
-	Addresses func() ([]netip.Addr, error)
+	System System
 	// Node is the agent's advertised address.
 	Node     netip.Addr
 	Registry Registry
@@ -35,7 +40,6 @@ type Config struct {
 // Source watches a Docker engine, and keeps one instance in the registry for each labelled
 // container.
 type Source struct {
-	connect func(context.Context) (Engine, error)
 	tracker *tracker
 	started func() // unblocks [Start]
 	cancel  context.CancelFunc
@@ -47,7 +51,7 @@ type Source struct {
 func Start(c Config) *Source {
 	ctx, cancel := context.WithCancel(context.Background())
 	waiting, started := context.WithTimeout(ctx, startWait)
-	s := &Source{connect: c.Connect, tracker: newTracker(c), started: started, cancel: cancel}
+	s := &Source{tracker: newTracker(c), started: started, cancel: cancel}
 	s.running.Go(func() { s.run(ctx) })
 	<-waiting.Done()
 	return s
@@ -67,7 +71,7 @@ func (s *Source) Problems() []Problem { return s.tracker.problems.list() }
 func (s *Source) run(ctx context.Context) {
 	for {
 		session := &session{tracker: s.tracker, settled: s.started, results: make(chan func())}
-		err := session.run(ctx, s.connect)
+		err := session.run(ctx)
 		if ctx.Err() != nil {
 			return
 		}

@@ -54,14 +54,16 @@ func withRig(t *testing.T, test func(*rig)) {
 	})
 }
 
+func (r *rig) Connect(context.Context) (Engine, error) { return r, nil }
+
+func (r *rig) Addresses() (own []netip.Addr, _ error) {
+	r.call(func() { own = r.own })
+	return own, nil
+}
+
 func (r *rig) config() Config {
 	return Config{
-		Connect: func(context.Context) (Engine, error) { return r, nil },
-		Addresses: func() (own []netip.Addr, _ error) {
-			r.call(func() { own = r.own })
-			return own, nil
-		},
-		Node: ip("10.0.0.1"), Registry: r, Logger: slog.New(slog.NewTextHandler(&r.log, nil)),
+		System: r, Node: ip("10.0.0.1"), Registry: r, Logger: slog.New(slog.NewTextHandler(&r.log, nil)),
 	}
 }
 

@@ -16,9 +16,9 @@ import (
 // tracker updates the registry from Docker's events, listings and inspections, and decides which
 // container to inspect next. It sends no requests itself, and is not safe for concurrent use.
 type tracker struct {
-	registry  Registry
-	addresses func() ([]netip.Addr, error)
-	problems  *problems
+	registry Registry
+	system   System
+	problems *problems
 
 	host host
 	// subnets holds the Docker subnets that existed when the agent last read its own interface
@@ -49,7 +49,7 @@ type entry struct {
 
 func newTracker(c Config) *tracker {
 	return &tracker{
-		registry: c.Registry, addresses: c.Addresses, host: host{node: c.Node},
+		registry: c.Registry, system: c.System, host: host{node: c.Node},
 		problems: &problems{logger: c.Logger, bySubject: map[string]Problem{}},
 		subnets:  map[netip.Prefix]bool{}, byID: map[string]*entry{}, byName: map[string]*entry{},
 	}
@@ -80,7 +80,7 @@ func (t *tracker) handle(ev event) {
 // listed processes a listing of all containers. It updates the agent's own networks, and schedules
 // an inspection of each container that may have changed without an event.
 func (t *tracker) listed(all []summary) error {
-	addresses, err := t.addresses()
+	addresses, err := t.system.Addresses()
 	if err != nil {
 		return err
 	}
@@ -211,7 +211,7 @@ func (t *tracker) learnSubnets(in *inspection) error {
 		if t.subnets[subnet] {
 			continue
 		}
-		addresses, err := t.addresses()
+		addresses, err := t.system.Addresses()
 		if err != nil {
 			return err
 		}

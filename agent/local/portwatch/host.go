@@ -6,9 +6,11 @@ import (
 	"slices"
 )
 
-// OnThisHost reports whether addr belongs to this host, or to one of its container networks. It
-// ignores the addresses that it fails to list.
-func OnThisHost(n Network, addr netip.Addr) bool {
+// ThisHost is the set of the addresses of this host and of its container networks.
+type ThisHost struct{ Network Network }
+
+// Contains reports whether addr is in the set. It ignores the addresses that it fails to list.
+func (h ThisHost) Contains(addr netip.Addr) bool {
 	if addr.IsLoopback() {
 		return true
 	}
@@ -18,6 +20,6 @@ func OnThisHost(n Network, addr netip.Addr) bool {
 			return true
 		}
 	}
-	containers, _ := n.ContainerSubnets()
+	containers, _ := h.Network.ContainerSubnets()
 	return slices.ContainsFunc(containers, func(subnet netip.Prefix) bool { return subnet.Contains(addr) })
 }

@@ -13,7 +13,7 @@ func (oneSubnet) ContainerSubnets() ([]netip.Prefix, error) {
 
 func TestOnThisHost(t *testing.T) {
 	for addr, want := range map[string]bool{"127.0.0.9": true, "::1": true, "198.51.100.7": true, "203.0.113.7": false} {
-		if got := OnThisHost(oneSubnet{}, netip.MustParseAddr(addr)); got != want {
+		if got := (ThisHost{oneSubnet{}}).Contains(netip.MustParseAddr(addr)); got != want {
 			t.Errorf("%s: got %t", addr, got)
 		}
 	}
