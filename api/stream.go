@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -137,17 +138,10 @@ func (h *Handler) awaitExpiry(ctx context.Context, token string, remote bool, en
 // awaitRevocation checks the request's permission periodically, and calls end when the permission
 // is denied. It ignores other errors from the check.
 func (c *call) awaitRevocation(ctx context.Context, end func()) {
-	again := time.NewTicker(reauthorizeInterval)
-	defer again.Stop()
-	for {
-		select {
-		case <-ctx.Done():
+	for range loop.Ticks(ctx, reauthorizeInterval) {
+		if errors.Is(c.authorizeRoute(), &mvcc.Error{Code: mvcc.Denied}) { // even if the leader has not confirmed the denial
+			end()
 			return
-		case <-again.C:
-			if errors.Is(c.authorizeRoute(), &mvcc.Error{Code: mvcc.Denied}) { // even if the leader has not confirmed the denial
-				end()
-				return
-			}
 		}
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 const (
@@ -339,17 +341,10 @@ func (l *Load) SameState(ctx context.Context) error {
 
 // watchStates periodically compares the servers' state hashes until the load is stopped.
 func (l *Load) watchStates() {
-	tick := time.NewTicker(hashInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-l.ctx.Done():
-			return
-		case <-tick.C:
-			ctx, cancel := context.WithTimeout(l.ctx, hashInterval)
-			_ = l.compareStates(ctx) // lag is normal, and compareStates records divergence
-			cancel()
-		}
+	for range loop.Ticks(l.ctx, hashInterval) {
+		ctx, cancel := context.WithTimeout(l.ctx, hashInterval)
+		_ = l.compareStates(ctx) // lag is normal, and compareStates records divergence
+		cancel()
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // AutoEncryptCA is the prefix of the common name of every CA that servers generate for
@@ -67,10 +69,7 @@ func (i *issued) get() (*tls.Certificate, error) {
 func (i *issued) presentToServer(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	c, err := i.get()
 	if err == nil && len(request.AcceptableCAs) > 0 && !slices.ContainsFunc(request.AcceptableCAs, func(name []byte) bool { return bytes.Equal(name, c.Leaf.RawIssuer) }) {
-		select {
-		case i.distrusted <- struct{}{}:
-		default:
-		}
+		loop.Wake(i.distrusted)
 	}
 	return c, err
 }

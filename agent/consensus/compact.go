@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // compactLog enforces the byte limits of the log until the node stops. Raft's own limits count only
@@ -53,8 +54,5 @@ func (g *growthSignal) add(entries []*raft.Log) {
 		return
 	}
 	g.bytes = 0
-	select {
-	case g.grown <- struct{}{}:
-	default:
-	}
+	loop.Wake(g.grown)
 }

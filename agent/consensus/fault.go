@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // Fault describes a failure of the disk that holds the Raft data: a call to a store has either
@@ -152,12 +154,7 @@ func (w *diskWatch) checkOldest() {
 }
 
 // notify signals w.changed without blocking.
-func (w *diskWatch) notify() {
-	select {
-	case w.changed <- struct{}{}:
-	default: // a signal is already pending
-	}
-}
+func (w *diskWatch) notify() { loop.Wake(w.changed) }
 
 // close stops the detection of hung calls.
 func (w *diskWatch) close() {

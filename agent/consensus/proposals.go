@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/internal/attempt"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -81,12 +82,7 @@ func (q *proposals) admit(ctx context.Context, p *proposal) error {
 	return nil
 }
 
-func (q *proposals) notify() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
-}
+func (q *proposals) notify() { loop.Wake(q.wake) }
 
 // next returns the commands of the next round. If that round is not due yet, next returns how long
 // to wait for it at most, or zero if no command waits.

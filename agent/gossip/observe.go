@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // changeNotifier observes the member table. It wakes the subscribers, and logs and counts changes
@@ -38,10 +40,7 @@ func (c *changeNotifier) changed() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for channel := range c.subscribers {
-		select {
-		case channel <- struct{}{}:
-		default:
-		}
+		loop.Wake(channel)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // announcer tells the cluster whether this agent's catalog entries are up to date, by calling
@@ -48,7 +49,7 @@ func (a *announcer) afterFullSync(err error) {
 	if isComplete && !a.hasSynced {
 		a.hasSynced = true
 		a.cfg.Cluster.AnnounceSync()
-		nudge(a.table.changed)
+		loop.Wake(a.table.changed)
 	}
 }
 
@@ -103,6 +104,6 @@ func (a *announcer) announceUnsynced() {
 		a.cfg.Cluster.AnnounceUnsynced()
 		// Wake the goroutine that writes to the catalog. Its pending retry has the normal delay,
 		// but retries must come sooner while the agent announces itself as unsynced.
-		nudge(a.table.due)
+		loop.Wake(a.table.due)
 	}
 }

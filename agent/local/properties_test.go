@@ -22,6 +22,7 @@ import (
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/internal/sys/vfs"
 )
@@ -256,7 +257,7 @@ func (w *scene) do(event string) {
 		if w.catalog.setDown(&mvcc.Error{Code: mvcc.NoLeader}); w.serversAreUp {
 			w.catalog.setDown(nil)
 			w.hasRead = true
-			nudge(w.agent.table.due)
+			loop.Wake(w.agent.table.due)
 		}
 	default:
 		w.t.Fatal("unknown event", event)

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/internal/incident"
 	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/internal/sys/vfs"
 )
@@ -286,22 +287,15 @@ func (r *Registry) activate(p *plan) {
 		}
 	}
 	if p.reload || r.table.needsSync(p) {
-		nudge(r.table.due)
-		nudge(r.table.changed)
+		loop.Wake(r.table.due)
+		loop.Wake(r.table.changed)
 	}
 }
 
 // sweepLoop removes instances that have been critical for too long.
 func (r *Registry) sweepLoop(ctx context.Context) {
-	tick := time.NewTicker(SweepInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			r.sweep()
-		}
+	for range loop.Ticks(ctx, SweepInterval) {
+		r.sweep()
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -302,7 +303,7 @@ func TestRefusedEntries(t *testing.T) {
 		defer stop()
 		synctest.Wait()
 		expect(t, "the others are written", cat.wrote(), "+node +a=critical +c=critical +good,a=critical,c=critical")
-		nudge(r.due)
+		loop.Wake(r.due)
 		synctest.Wait()
 		expect(t, "it is not offered again at once", cat.wrote(), "")
 		time.Sleep(2 * FullSyncInterval)

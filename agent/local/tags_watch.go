@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -36,7 +37,7 @@ func (s *syncer) watchTags(ctx context.Context, cat Catalog) {
 			continue
 		}
 		if detail != nil && s.table.hasOtherTags(detail.Services) {
-			nudge(s.retagged)
+			loop.Wake(s.retagged)
 		}
 		index = read.Index
 		backoff.Sleep(ctx, tagWatchPause)

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -403,8 +404,5 @@ func (b *subscriber) notify(f *follower) {
 	case !f.due:
 		f.due, b.due = true, append(b.due, f)
 	}
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	loop.Wake(b.wake)
 }

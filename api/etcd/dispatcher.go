@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
 )
@@ -32,10 +33,7 @@ type subscriber struct {
 
 func (s *subscriber) notify(revision int64) {
 	s.pending = cmp.Or(s.pending, revision)
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	loop.Wake(s.wake)
 }
 
 // add registers a watch whose stream has read the revisions before next.

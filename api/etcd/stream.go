@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // inbox receives a stream's requests in the background, so that the handler can also wait
@@ -32,10 +34,7 @@ func newInbox[R any](ctx context.Context, receive func() (*R, error)) inbox[R] {
 			case <-ctx.Done():
 				return
 			}
-			select {
-			case in.ready <- struct{}{}:
-			default:
-			}
+			loop.Wake(in.ready)
 		}
 	}()
 	return in

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -119,23 +120,14 @@ func (all *feeds) publish(f *feed, u *update) {
 		all.remove(f)
 	}
 	for wake := range f.subscribers {
-		select {
-		case wake <- struct{}{}:
-		default:
-		}
+		loop.Wake(wake)
 	}
 }
 
 // watchSettings interrupts all queries when the settings change, until ctx is done.
 func (all *feeds) watchSettings(ctx context.Context) {
-	ticker := time.NewTicker(settingsInterval)
-	defer ticker.Stop()
-	for previous := all.settings(); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	previous := all.settings()
+	for range loop.Ticks(ctx, settingsInterval) {
 		if current := all.settings(); current != previous {
 			previous = current
 			all.mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
@@ -59,7 +60,7 @@ func (h *hub) enqueue(t *znode.Table, events []znode.Event, lost error) {
 	if h.queued.lost == nil {
 		h.queued.events = append(h.queued.events, events...)
 	}
-	signal(h.wake)
+	loop.Wake(h.wake)
 }
 
 // run is the dispatcher goroutine. It publishes queued updates until ctx is done.

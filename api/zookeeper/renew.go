@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
@@ -45,14 +46,6 @@ func newRenewer(store Store) *renewer {
 	return &renewer{store: store, wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
-// signal sends on ch, a channel of capacity one, unless a signal is already pending.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
 // schedule schedules a renewal of c's session, which is sent within [znode.RenewInterval].
 func (r *renewer) schedule(c *conn) {
 	if c.renewal.queued.Swap(true) {
@@ -61,7 +54,7 @@ func (r *renewer) schedule(c *conn) {
 	r.mu.Lock()
 	r.queue = append(r.queue, c)
 	r.mu.Unlock()
-	signal(r.wake)
+	loop.Wake(r.wake)
 }
 
 // confirm waits until the leader has accepted a renewal sent within the last quarter of the
@@ -80,7 +73,7 @@ func (r *renewer) confirm(c *conn) error {
 			return nil
 		}
 		r.schedule(c)
-		signal(r.urgent)
+		loop.Wake(r.urgent)
 		select {
 		case <-done:
 		case <-late:

@@ -15,6 +15,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // Config configures a [Log].
@@ -130,10 +132,7 @@ func (l *Log) enqueue(r Record, now time.Time) {
 	if !fits {
 		l.lose(lines, errQueueFull)
 	}
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	loop.Wake(l.wake)
 }
 
 func (l *Log) lose(lines []byte, cause error) {

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -122,10 +123,7 @@ func (c *Client) Expiry() time.Time { return c.leaf.Load().NotAfter }
 // Joined tells the client that the agent has joined its cluster, so that it retries at once and
 // resets its backoff. Joined blocks until the agent has a certificate or ctx is done.
 func (c *Client) Joined(ctx context.Context) {
-	select {
-	case c.joined <- struct{}{}:
-	default:
-	}
+	loop.Wake(c.joined)
 	select {
 	case <-c.ready:
 	case <-ctx.Done():

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -52,16 +53,10 @@ func (r *Enforcer) Follow(v *state.View, token string, q any) (changed <-chan st
 
 // Run wakes blocking queries whose permissions have changed, until ctx is done.
 func (r *Enforcer) Run(ctx context.Context, newest func() *state.View) error {
-	tick := time.NewTicker(recheckInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-			r.recheck(newest())
-		}
+	for range loop.Ticks(ctx, recheckInterval) {
+		r.recheck(newest())
 	}
+	return nil
 }
 
 // recheck wakes the blocking queries whose permissions are different in v.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -116,10 +117,7 @@ func (r *Replicator) watch(ctx context.Context, changed chan<- struct{}) {
 		if err != nil {
 			o.Index, pause = 0, retryInterval // start over: the primary may return with lower indexes
 		}
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
+		loop.Wake(changed)
 		select {
 		case <-ctx.Done():
 			return

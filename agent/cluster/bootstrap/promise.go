@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // ballot orders proposals, like a ballot number in Paxos.
@@ -180,9 +182,4 @@ func (s *server) bootstrapAlone() error {
 }
 
 // wake makes [Bootstrapper.Run] try again immediately.
-func (s *server) wake() {
-	select {
-	case s.woken <- struct{}{}:
-	default:
-	}
-}
+func (s *server) wake() { loop.Wake(s.woken) }

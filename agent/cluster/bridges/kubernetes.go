@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -157,10 +158,7 @@ func (k *kubernetesSource) edit(change func()) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	change()
-	select {
-	case k.changed <- struct{}{}:
-	default:
-	}
+	loop.Wake(k.changed)
 }
 
 // link adds an EndpointSlice to k.owned, or removes it if remove is true. It returns the key of the

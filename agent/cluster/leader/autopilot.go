@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // ServerHealth is Autopilot's assessment of one server.
@@ -102,10 +103,8 @@ func (p *Autopilot) reset() {
 func (d *Deps) runAutopilot(ctx context.Context) {
 	d.Autopilot.reset()
 	defer d.Autopilot.reset()
-	tick := time.NewTicker(StatsInterval)
-	defer tick.Stop()
 	cleaned := time.Now()
-	for {
+	for range loop.NowAndTicks(ctx, StatsInterval) {
 		stats := d.collectStats(ctx)
 		servers := d.Raft.Peers()
 		d.demoteFresh(ctx, servers, stats)
@@ -120,11 +119,6 @@ func (d *Deps) runAutopilot(ctx context.Context) {
 			if d.Config().CleanupDeadServers {
 				d.cleanUp(ctx, report, inDispute)
 			}
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // beginRetry is the delay between two attempts to store a new cluster's ID.
@@ -13,10 +14,11 @@ const beginRetry = 100 * time.Millisecond
 // Begin stores id as the cluster ID, unless the cluster already has one. It retries until it
 // succeeds or ctx is canceled.
 func Begin(ctx context.Context, d Deps, id state.ClusterID) error {
-	retry := time.NewTicker(beginRetry)
-	defer retry.Stop()
 	logged := ""
-	for d.Machine.View().Cluster() == (state.ClusterID{}) {
+	for range loop.NowAndTicks(ctx, beginRetry) {
+		if d.Machine.View().Cluster() != (state.ClusterID{}) {
+			return nil
+		}
 		err := d.Apply(ctx, &state.Begin{Cluster: id})
 		if err == nil {
 			return nil
@@ -27,11 +29,6 @@ func Begin(ctx context.Context, d Deps, id state.ClusterID) error {
 			d.Logger.Warn("cannot initialize the cluster, will retry", "error", err)
 			logged = text
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-retry.C:
-		}
 	}
-	return nil
+	return ctx.Err()
 }

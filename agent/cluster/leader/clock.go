@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/session"
 )
@@ -22,16 +23,9 @@ const (
 // watchClock runs checkClock periodically, so that a wrong wall clock does not affect the state
 // permanently.
 func (d *Deps) watchClock(ctx context.Context) {
-	tick := time.NewTicker(clockInterval)
-	defer tick.Stop()
-	for {
+	for range loop.NowAndTicks(ctx, clockInterval) {
 		if err := d.checkClock(ctx); err != nil && ctx.Err() == nil {
 			d.Logger.Debug("cannot update the state's clock settings, will retry", "error", err)
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
 		}
 	}
 }

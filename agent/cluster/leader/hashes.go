@@ -3,10 +3,10 @@ package leader
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -15,15 +15,8 @@ import (
 // its state. If the voters disagree and no quorum agrees on a hash, no hash is written, and all
 // servers are reported as unhealthy.
 func (d *Deps) writeHashes(ctx context.Context) {
-	tick := time.NewTicker(HashInterval)
-	defer tick.Stop()
 	var last mvcc.Hash
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range loop.Ticks(ctx, HashInterval) {
 		check := d.checkHash()
 		if check == nil {
 			continue

@@ -4,20 +4,14 @@ import (
 	"context"
 	"time"
 
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/kv"
 )
 
 // reapTombstones periodically removes the tombstones of keys that were deleted more than
 // [kv.TombstoneTTL] ago.
 func (d *Deps) reapTombstones(ctx context.Context) {
-	tick := time.NewTicker(ReapInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range loop.Ticks(ctx, ReapInterval) {
 		index := d.Machine.View().KV.Reapable(d.Clock.Now().UnixMilli() - kv.TombstoneTTL)
 		if index == 0 {
 			continue

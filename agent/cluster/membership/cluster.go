@@ -19,6 +19,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // PhraseMoved is a stable log phrase. Operators search logs for it, so it must not change.
@@ -225,12 +226,7 @@ func (c *Cluster) Announce() {
 
 // AnnounceSoon has the goroutine of [Cluster.Watch] update this agent's gossip tags with
 // [Cluster.Announce], and returns without waiting.
-func (c *Cluster) AnnounceSoon() {
-	select {
-	case c.due <- struct{}{}:
-	default:
-	}
-}
+func (c *Cluster) AnnounceSoon() { loop.Wake(c.due) }
 
 // AnnounceSync removes [gossip.UnsyncedTag] from this agent's tags in the background. The leader
 // can then mark this agent's failed node as healthy again.

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/agent/routing/forward"
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -44,12 +45,7 @@ type Keepalive struct {
 }
 
 // Renew makes Run close all keepalive calls and open new ones.
-func (k *Keepalive) Renew() {
-	select {
-	case k.Renewed <- struct{}{}:
-	default: // a signal is already pending
-	}
-}
+func (k *Keepalive) Renew() { loop.Wake(k.Renewed) }
 
 // Serve serves another agent's keepalive call, and blocks until the call ends. It then checks
 // whether that agent has crashed, unless this server is stopping.

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 const (
@@ -208,20 +209,9 @@ func isVoter(peers []consensus.Peer, id string) bool {
 // awaitRemoval waits until the server with the ID is no longer in this server's copy of the Raft
 // configuration, or until ctx is canceled.
 func (d *Departure) awaitRemoval(ctx context.Context, id string) {
-	look := time.NewTicker(leavePollInterval)
-	defer look.Stop()
-	for {
-		in := false
-		for _, p := range d.Node.Peers() {
-			in = in || p.ID == id
-		}
-		if !in {
+	for range loop.NowAndTicks(ctx, leavePollInterval) {
+		if !slices.ContainsFunc(d.Node.Peers(), func(p consensus.Peer) bool { return p.ID == id }) {
 			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-look.C:
 		}
 	}
 }

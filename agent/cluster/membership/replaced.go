@@ -1,6 +1,10 @@
 package membership
 
-import "context"
+import (
+	"context"
+
+	"github.com/muster-sd/muster/internal/loop"
+)
 
 // The kinds of gossip events. The numbers are part of the wire format, so they must never be reused
 // or changed. An agent ignores kinds that it does not know.
@@ -73,10 +77,7 @@ func (c *Cluster) Hear(kind byte, payload []byte) {
 	default:
 		return
 	}
-	select {
-	case c.replaced <- struct{}{}:
-	default: // a sync is already pending, and covers this event too
-	}
+	loop.Wake(c.replaced) // a sync that is already pending covers this event too
 }
 
 // WatchReplaced asks r for an anti-entropy sync whenever the catalog was replaced or has lost this

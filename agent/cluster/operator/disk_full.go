@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/cluster/leader"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // diskMonitor transfers leadership when this server is the leader and its disk is full: it cannot
@@ -44,16 +45,10 @@ func (s *Server) otherVoters() (ids []string) {
 
 // every calls do immediately and then once per interval, until ctx is done.
 func every(ctx context.Context, interval time.Duration, do func(context.Context)) error {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
+	for range loop.NowAndTicks(ctx, interval) {
 		do(ctx)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
 	}
+	return nil
 }
 
 // poll checks whether the disk is full. It acts only on the second consecutive full reading,

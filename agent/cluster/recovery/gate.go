@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // Gate keeps a new leader from serving requests while a recovery may have replaced its cluster. The
@@ -93,12 +94,7 @@ func (g *Gate) dismiss(cluster string) {
 
 // wake makes a waiting leader check its suspects again. A suspect can cease to be one without a
 // call of dismiss, if the server has meanwhile learned that its cluster had no outage.
-func (g *Gate) wake() {
-	select {
-	case g.decided <- struct{}{}:
-	default:
-	}
-}
+func (g *Gate) wake() { loop.Wake(g.decided) }
 
 // shut records that a recovery has replaced this server's cluster.
 func (g *Gate) shut() {

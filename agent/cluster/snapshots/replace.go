@@ -5,10 +5,10 @@ import (
 	"bytes"
 	"context"
 	"runtime/debug"
-	"time"
 
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -89,9 +89,7 @@ func (a *Manager) announce() {
 // DiscardAbandoned is a leader task. It deletes the parts of a snapshot that an interrupted restore
 // has left in the replicated state.
 func (a *Manager) DiscardAbandoned(ctx context.Context) {
-	tick := time.NewTicker(abandonedInterval)
-	defer tick.Stop()
-	for {
+	for range loop.NowAndTicks(ctx, abandonedInterval) {
 		select {
 		case a.restoring <- struct{}{}:
 			upload := a.Replica.Machine.View().Upload()
@@ -103,11 +101,6 @@ func (a *Manager) DiscardAbandoned(ctx context.Context) {
 				a.Logger.Warn("cannot discard an interrupted restore, will retry", "error", err)
 			}
 		default:
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -101,8 +102,8 @@ func (w *Witness) refuse(server Server, reason Reason) error {
 	}
 	if all.began.IsZero() || time.Since(all.latest) > maxRefusal {
 		all.began = time.Now().Add(-all.waited(0))
-		signal(w.saveSoon)
-		signal(w.askSoon)
+		loop.Wake(w.saveSoon)
+		loop.Wake(w.askSoon)
 	}
 	refusal, former := ServerRefusal{self.AddrPort(), server.Gossip, reason, all.remaining()}, w.memory.Voters
 	if refusal.Remaining == 0 {
@@ -121,7 +122,7 @@ func (w *Witness) refuse(server Server, reason Reason) error {
 		w.Agent.Disconnect(server.ID)
 	}
 	if fits && !known {
-		signal(w.askSoon) // tells the server of the refusal
+		loop.Wake(w.askSoon) // tells the server of the refusal
 		w.Logger.Error("refusing a server, and waiting for the former servers", "server", server.Gossip, "reason", reason.clause(),
 			"former_servers", former, "remaining", refusal.Remaining.Round(time.Second), "fix", refusal.Advice(), incident.Probed.Attr())
 	}

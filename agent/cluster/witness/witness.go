@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/internal/wallclock"
 )
@@ -210,7 +211,7 @@ func (w *Witness) accept(s *received) {
 	wasRefusing := w.refusals.stop()
 	w.mu.Unlock()
 	if wasRefusing {
-		signal(w.saveSoon) // the saved wait would shorten the next refusal after a crash
+		loop.Wake(w.saveSoon) // the saved wait would shorten the next refusal after a crash
 	}
 	if wasRefusing && !moved {
 		w.Logger.Info("a server with this agent's latest data has responded", "server", s.Server.Gossip)
@@ -239,16 +240,9 @@ func (w *Witness) forget() {
 // setMemory replaces the memory, and arranges for it to be saved. The caller must hold w.mu.
 func (w *Witness) setMemory(m memory) {
 	if m.mustSaveSoon(&w.memory) {
-		signal(w.saveSoon)
+		loop.Wake(w.saveSoon)
 	}
 	w.memory, w.unsaved = m, true
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default: // a signal is already pending
-	}
 }
 
 // Join calls join, which performs an operator's join at this agent. If the agent has no server that

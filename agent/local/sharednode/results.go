@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // markDirty asks storeResults to compare the job's latest result with the replicated state, and to
@@ -21,10 +22,7 @@ func (c *checks) markDirty(j *job, result *shared.Result) {
 		j.last = result
 	}
 	c.dirty[j] = true
-	select {
-	case c.due <- struct{}{}:
-	default:
-	}
+	loop.Wake(c.due)
 }
 
 // writeOutputNow makes storeResults write the job's latest output immediately instead of at the

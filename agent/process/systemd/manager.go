@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // Manager sends notifications to the service manager, using the protocol of sd_notify(3). A nil
@@ -89,14 +91,7 @@ func (m *Manager) ExtendStart(ctx context.Context) {
 	if m == nil {
 		return
 	}
-	ticker := time.NewTicker(slowStart)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range loop.Ticks(ctx, slowStart) {
 		if !m.extendOnce() {
 			return
 		}

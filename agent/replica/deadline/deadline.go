@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -193,10 +194,7 @@ func (t *Tracker[K]) watch(ctx context.Context, s Source[K], added chan<- struct
 		} else {
 			rows = t.scan(s, &w)
 		}
-		select {
-		case added <- struct{}{}:
-		default:
-		}
+		loop.Wake(added)
 		if !backoff.Sleep(ctx, max(tick, time.Duration(rows)*scanPerRow)) || !w.Wait(ctx, nil) {
 			return
 		}

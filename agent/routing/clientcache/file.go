@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/sys/atomicfile"
 )
 
@@ -51,12 +52,7 @@ func (f *cacheFile) saveNow() {
 	}
 }
 
-func (f *cacheFile) wakeUp() {
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
-}
+func (f *cacheFile) wakeUp() { loop.Wake(f.wake) }
 
 // openFile loads the cache file, and starts the goroutine that saves it. An unreadable file is
 // logged and ignored, so that it cannot keep the agent from starting.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -43,19 +43,16 @@ func (w WhileReachable) read(ctx context.Context, o mvcc.ReadOptions, q any) (an
 // monitor cancels a read, by calling end, once several consecutive checks have found no reachable
 // server.
 func (w WhileReachable) monitor(ctx context.Context, end context.CancelCauseFunc) {
-	look := time.NewTicker(reachCheckInterval)
-	defer look.Stop()
-	for out := 0; out < maxUnreachableChecks; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-look.C:
-		}
+	out := 0
+	for range loop.Ticks(ctx, reachCheckInterval) {
 		if out++; w.Servers.reachesAny() {
 			out = 0
 		}
+		if out >= maxUnreachableChecks {
+			end(errUnreachable)
+			return
+		}
 	}
-	end(errUnreachable)
 }
 
 // reachesAny reports whether any server is believed to be reachable. It also returns true if the

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/replica/subscription"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -120,10 +121,7 @@ func (s *Store) Subscribe(ctx context.Context) {
 // Renew moves the subscription to a new connection.
 func (s *Store) Renew() {
 	if s.subscriber != nil {
-		select {
-		case s.subscriber.renew <- struct{}{}:
-		default:
-		}
+		loop.Wake(s.subscriber.renew)
 	}
 }
 
@@ -269,12 +267,7 @@ func (b *subscriber) member(token string, query []byte) *member {
 	return m
 }
 
-func (b *subscriber) requestDue() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
-}
+func (b *subscriber) requestDue() { loop.Wake(b.wake) }
 
 func (m *member) wakeReaders() {
 	if m.readers > 0 {

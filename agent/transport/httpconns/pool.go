@@ -18,6 +18,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/transport/listen"
 	"github.com/muster-sd/muster/internal/limit/fair"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -256,10 +257,7 @@ func (p *Pool) vacate(c *conn) (release func()) {
 	p.setIdle(c, false)
 	p.ordinary.Remove(c.ordinaryItem)
 	if p.treeOf(c).Remove(c.item) && c.release == nil {
-		select {
-		case p.vacated <- struct{}{}:
-		default:
-		}
+		loop.Wake(p.vacated)
 	}
 	if c.release != nil {
 		c.releaseFile()

@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // clientSlots limits each client address to maxClientHandshakes concurrent handshakes. The zero
@@ -44,10 +46,7 @@ func (s *clientSlots) take(client netip.Addr) (release func(succeeded bool)) {
 		if succeeded {
 			semaphore.succeeded = time.Now()
 		}
-		select {
-		case semaphore.released <- struct{}{}:
-		default:
-		}
+		loop.Wake(semaphore.released)
 		semaphore.users--
 		if semaphore.users == 0 {
 			delete(s.clients, client)

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // This file applies changed TLS settings to connections that are already open.
@@ -78,14 +80,7 @@ func (t *TLSTracker[S]) Remove(conn net.Conn) {
 
 // Run checks the connections against the current settings until ctx ends.
 func (t *TLSTracker[S]) Run(ctx context.Context, current func() S, logger *slog.Logger) {
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range loop.Ticks(ctx, checkInterval) {
 		rejected := t.outdated(current)
 		maps.DeleteFunc(rejected, func(_ net.Conn, c *tracked[S]) bool { return c.check(c.settings) == nil })
 		if len(rejected) == 0 {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/transport/listen"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // A server closes a connection whose gossip key or certificate it no longer accepts. Raft
@@ -91,12 +92,7 @@ func (r *Renewer) Renew() {
 	r.wake()
 }
 
-func (r *Renewer) wake() {
-	select {
-	case r.due <- struct{}{}:
-	default: // a round of renewals is already due
-	}
-}
+func (r *Renewer) wake() { loop.Wake(r.due) }
 
 // Run renews connections until ctx is done.
 func (r *Renewer) Run(ctx context.Context) error {
