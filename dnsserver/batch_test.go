@@ -151,7 +151,7 @@ func TestWhichQueriesArePostponed(t *testing.T) {
 				c, e := newMemoryCatalog(), new(effects)
 				c.lag = tc.lag
 				s := newServer(t, c, e.record, forwarding(recursor), func(c *Config) {
-					c.Federated, c.Settings.ClientQueriesPerSecond = true, 2
+					c.Settings.ClientQueriesPerSecond = 2
 				})
 				t.Cleanup(s.settings.Load().recursors.Close)
 				return s, c, e

@@ -31,7 +31,7 @@ func TestBurstForAnotherDatacenter(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			lookup := newMemoryCatalog()
 			lookup.wait = func(context.Context) { time.Sleep(roundTrip) }
-			s := newServer(t, lookup, func(c *Config) { c.Federated = true })
+			s := newServer(t, lookup)
 			for burst := range 2 { // the first burst must leave all slots and the queue free
 				const queries = maxRemoteLookups + maxQueuedLookups + excess
 				began, results, got := time.Now(), make(chan result, queries), map[result]int{}

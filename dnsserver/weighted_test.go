@@ -61,7 +61,7 @@ func TestWeightedNames(t *testing.T) {
 		{"n1.web.service", "dc1", "a", "81=5"},
 		{"web.service.dc2", "dc1", "a", "80=95 81=5 82=0"},
 	} {
-		s := newServer(t, canary(50), func(c *Config) { c.Datacenter, c.LocalityZone, c.Federated = tt.datacenter, tt.zone, true })
+		s := newServer(t, canary(50), func(c *Config) { c.Datacenter, c.LocalityZone = tt.datacenter, tt.zone })
 		var got []string
 		for _, rr := range s.Answer(t.Context(), question(tt.name+".consul", "SRV"), TCP).Answer {
 			got = append(got, fmt.Sprintf("%d=%d", rr.(*dns.SRV).Port, rr.(*dns.SRV).Weight))

@@ -23,7 +23,7 @@ const (
 	logOrphan          = "Left out a persisted check, perhaps its service is in a damaged file"
 	logPurged          = "Removed a persisted definition"
 	logForeign         = "Removing what is not registered at this agent from its node in the catalog"
-	logForeignKept     = "The catalog has something under this node that is not registered at this agent"
+	logForeignKept     = "The catalog has something under this node that is not registered at this agent" // released, but never logged
 	logOverwritten     = "Others changed an entry of this agent in the catalog, it is written anew"
 	logTakenAway       = "Others removed an entry of this agent from the catalog, it is written anew"
 	logKeptDamaged     = "Left an entry in the catalog whose persisted definition cannot be read"
@@ -41,7 +41,6 @@ var details = map[string]string{
 	logDamagedFile: "skipping an unreadable service or check file; repair or delete it, and register the definition again",
 	logOrphan:      "skipping a persisted check whose service is not loaded",
 	logForeign:     "anti-entropy is deregistering a catalog entry that is not registered with this agent",
-	logForeignKept: "anti-entropy is keeping a catalog entry that is not registered with this agent",
 	logOverwritten: "anti-entropy is reverting a change that was made directly in the catalog",
 	logTakenAway:   "anti-entropy is restoring an entry that is missing from the catalog",
 	logKeptDamaged: "anti-entropy is keeping a catalog entry because its local definition is unreadable",

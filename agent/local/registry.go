@@ -59,9 +59,6 @@ type Config struct {
 	// EnableLocalScripts allows them only in configuration files.
 	EnableScriptChecks bool
 	EnableLocalScripts bool
-	// KeepForeign preserves catalog entries that other writers created under this node. By default
-	// they are removed, as clients expect. They are logged in either case.
-	KeepForeign bool
 	// Certs is nil unless enable_agent_tls_for_checks is set.
 	Certs check.Certs
 	// Network, if it is set, opens the connections of checks, for tests.

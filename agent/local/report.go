@@ -3,8 +3,6 @@ package local
 import (
 	"log/slog"
 
-	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/incident"
 )
 
@@ -48,27 +46,6 @@ func (f *findings) add(n finding) {
 // names the API call that the writer should make instead.
 func (f *findings) report(logger *slog.Logger) {
 	for _, f := range f.fresh {
-		kind := incident.Reverted
-		if f.message == logForeignKept {
-			kind = ""
-		}
-		logger.Warn(f.message, f.key, f.id, "index", f.index, "use", f.use, detail(f.message), kind.Attr())
+		logger.Warn(f.message, f.key, f.id, "index", f.index, "use", f.use, detail(f.message), incident.Reverted.Attr())
 	}
-}
-
-// foreignService records a catalog instance that is not registered at this agent.
-func (c *comparison) foreignService(there *catalog.Service) {
-	c.found.add(finding{c.foreign(), "service", there.ID, there.ModifyIndex, useServiceRegister})
-}
-
-// foreignCheck records a catalog check that is not registered at this agent.
-func (c *comparison) foreignCheck(there *health.Check) {
-	c.found.add(finding{c.foreign(), "check", there.ID, there.ModifyIndex, useCheckRegister})
-}
-
-func (c *comparison) foreign() string {
-	if c.keepForeign {
-		return logForeignKept
-	}
-	return logForeign
 }

@@ -46,8 +46,7 @@ func (l *safeLog) logger() *slog.Logger {
 
 // TestReports verifies what the agent logs when other writers change its node's catalog entries.
 func TestReports(t *testing.T) {
-	const foreign, kept = `msg="Removing what is not registered at this agent from its node in the catalog" `,
-		`msg="The catalog has something under this node that is not registered at this agent" `
+	const foreign = `msg="Removing what is not registered at this agent from its node in the catalog" `
 	use := func(s, phrase string) string { return ` use="` + s + `" detail="` + details[phrase] + "\"\n" }
 	synctest.Test(t, func(t *testing.T) {
 		var log safeLog
@@ -112,32 +111,6 @@ func TestReports(t *testing.T) {
 		time.Sleep(3 * FullSyncInterval)
 		expect(t, "our own removal", cat.wrote(), "-web-1")
 		expect(t, "our own removal, reported", log.take(), "")
-	})
-	synctest.Test(t, func(t *testing.T) {
-		var log safeLog
-		cat := newFakeCatalog()
-		r := open(t, Config{Logger: log.logger(), KeepForeign: true})
-		add(t, r, web("web-1"))
-		stop := running(r, cat)
-		defer stop()
-		synctest.Wait()
-		cat.wrote()
-		cat.mu.Lock()
-		cat.services["x"] = &catalog.Service{ID: "x", ModifyIndex: 7}
-		cat.checks["xc"] = &health.Check{ID: "xc", ServiceID: "x", ModifyIndex: 8}
-		cat.mu.Unlock()
-		time.Sleep(10 * FullSyncInterval)
-		expect(t, "kept", cat.wrote(), "")
-		expect(t, "kept, reported once", log.take(), kept+"service=x index=7"+use(useServiceRegister, logForeignKept)+kept+"check=xc index=8"+use(useCheckRegister, logForeignKept))
-		if err := r.RemoveService(t.Context(), authorizer, "web-1"); err != nil {
-			t.Fatal(err)
-		}
-		expect(t, "our own goes", cat.wrote(), "-web-1")
-		cat.mu.Lock()
-		cat.services["x"] = &catalog.Service{ID: "x", ModifyIndex: 11}
-		cat.mu.Unlock()
-		time.Sleep(2 * FullSyncInterval)
-		expect(t, "written again, reported again", log.take(), kept+"service=x index=11"+use(useServiceRegister, logForeignKept))
 	})
 }
 

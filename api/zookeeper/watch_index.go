@@ -59,7 +59,7 @@ type watcher struct {
 
 // watchIndex finds the connections that watch a path.
 type watchIndex struct {
-	quota  *memory.Quota // may be nil
+	quota  *memory.Quota
 	byPath map[string]map[*conn]struct{}
 	// total is the number of watched paths, summed over all connections. recursive is how many of
 	// them have a recursive watch.

@@ -45,19 +45,20 @@ type Usage struct {
 
 // NewBudget returns a budget whose capacity may change.
 func NewBudget(capacity func() int64) *Budget {
-	return &Budget{capacity: capacity, shared: map[any]*charge{}, held: map[*Reservation]struct{}{}}
+	unlimited := &Quota{limit: func() Limit { return None }, groups: map[Group]int64{}}
+	return &Budget{capacity: capacity, clients: unlimited, shared: map[any]*charge{}, held: map[*Reservation]struct{}{}}
 }
 
 // NewAgentBudget returns the budget that an agent's front ends share for requests and responses in
 // flight. Its [Budget.Clients] method returns the agent's quota for connections and streams.
 func NewAgentBudget(limit func() Limit) *Budget {
 	b := NewBudget(func() int64 { return limit().InFlight() })
-	b.clients = &Quota{limit: limit, groups: map[Group]int64{}}
+	b.clients.limit = limit
 	return b
 }
 
 // Clients returns the quota for memory that clients hold between requests, such as connections and
-// watches. It is nil unless b came from [NewAgentBudget].
+// watches. It has no limit unless b came from [NewAgentBudget].
 func (b *Budget) Clients() *Quota { return b.clients }
 
 // Claim describes memory that an operation needs.
@@ -110,7 +111,7 @@ type Reservation struct {
 	// at that time.
 	since   time.Time
 	retired int64
-	// released is closed by Release. It is nil unless the reservation was aborted for keeping too
+	// released is closed by Release. It has no limit unless the reservation was aborted for keeping too
 	// many replaced rows in memory.
 	released chan struct{}
 }

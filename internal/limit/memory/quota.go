@@ -9,8 +9,7 @@ import (
 )
 
 // Quota limits the memory that clients can hold indefinitely: connections, streams, watches and
-// blocking queries. Unlike a [Budget], it refuses at once instead of waiting. A nil Quota grants
-// everything.
+// blocking queries. Unlike a [Budget], it refuses at once instead of waiting.
 //
 // A [Group] may hold at most [groupFactor] times the memory that is still free, so no group can use
 // up the quota and lock out the others.
@@ -41,9 +40,6 @@ const familyFactor = 7
 
 // Take adds bytes to a group, or fails with [mvcc.RetryElsewhere].
 func (q *Quota) Take(g Group, bytes int) error {
-	if q == nil {
-		return nil
-	}
 	limit := q.limit()
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -60,9 +56,6 @@ func (q *Quota) Take(g Group, bytes int) error {
 
 // Return gives back bytes that [Quota.Take] has granted.
 func (q *Quota) Return(g Group, bytes int) {
-	if q == nil {
-		return
-	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.add(g, -int64(bytes))
