@@ -33,9 +33,9 @@ type reloader struct {
 	// up new files by itself just before the reload.
 	certificates map[certs.Source][sha256.Size]byte
 
-	load       func() (*config.Config, error) // reads the configuration again; may be nil
+	load       func() (*config.Config, error) // reads the configuration again
 	supervisor *systemd.Manager
-	level      *slog.LevelVar // may be nil
+	level      *slog.LevelVar
 	logger     *slog.Logger
 	reloading  sync.Mutex // held while a configuration is read and applied
 }
@@ -58,9 +58,6 @@ func (r *reloader) reread() (report config.Report, err error) {
 	defer func() { done(err) }()
 	if r.watch == nil {
 		return config.Report{}, errWaiting
-	}
-	if r.load == nil {
-		return config.Report{}, errors.New("this agent does not support reloading its configuration")
 	}
 	c, err := r.load()
 	if err != nil {
@@ -104,9 +101,7 @@ func (r *reloader) applyLocked(c *config.Config) (config.Report, error) {
 			"detail", "the changed setting takes effect after a restart")
 	}
 	// Change the log level last, so that the messages above are still filtered by the old level.
-	if r.level != nil {
-		r.level.Set(c.LogLevel)
-	}
+	r.level.Set(c.LogLevel)
 	return report, nil
 }
 

@@ -8,7 +8,7 @@ import (
 // Complete adds fakes for all dependencies but the state machine and the stream.
 func Complete(c Config) Config {
 	c.Members, c.Versions, c.Gate, c.DataDir = bystanders{}, bystanders{}, bystanders{}, bystanders{}
-	c.FirstCommand, c.Logger = func() []byte { return nil }, slog.New(slog.DiscardHandler)
+	c.Replayed, c.FirstCommand, c.Logger = func() {}, func() []byte { return nil }, slog.New(slog.DiscardHandler)
 	return c
 }
 

@@ -5,9 +5,6 @@ import "time"
 // notifyReplayed calls Config.Replayed after the state machine has applied the entry at index last,
 // which was the end of the log at startup.
 func (n *Node) notifyReplayed(last uint64) {
-	if n.cfg.Replayed == nil {
-		return
-	}
 	look := time.NewTicker(replayPollInterval)
 	defer look.Stop()
 	// Wait for one more tick after the last stored entry is applied, so that the requests that were

@@ -168,7 +168,8 @@ func (s *server) start() {
 		dialCheck = s.dialCheck
 	}
 	p.agent, err = agent.New(agent.Options{
-		Config: cfg, Listeners: sockets, Logger: slog.New(logHandler{p: p}),
+		Config: cfg, Listeners: sockets, Logger: slog.New(logHandler{p: p}), Level: new(slog.LevelVar),
+		Reload: func() (*config.Config, error) { return cfg, nil }, Started: func() {}, StalledLogs: func() []string { return nil },
 		Hooks: agent.Hooks{
 			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, CheckNetwork: dialFunc(dialCheck), Host: bootedHost{p.host, s.boots}, Probes: p.host, Reconnect: time.Second,
 			Protocol: protocol, LiveHeap: func() int64 { return 0 }, Machine: func(m *state.Machine) { p.machine = m },

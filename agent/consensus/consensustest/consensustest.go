@@ -11,7 +11,7 @@ import (
 // Open is like [consensus.Open], with fakes for all dependencies but the state machine and the stream.
 func Open(c consensus.Config) (*consensus.Node, error) {
 	c.Members, c.Versions, c.Gate, c.DataDir = bystanders{}, bystanders{}, bystanders{}, bystanders{}
-	c.FirstCommand, c.Logger = func() []byte { return nil }, slog.New(slog.DiscardHandler)
+	c.Replayed, c.FirstCommand, c.Logger = func() {}, func() []byte { return nil }, slog.New(slog.DiscardHandler)
 	return consensus.Open(c)
 }
 

@@ -169,11 +169,8 @@ func (m *Member) noteJoin(err error) {
 }
 
 // origin returns the origin to record in the history for a command that this server issues by
-// itself. cmd may be nil.
-func (m *Member) origin(cmd any) mvcc.Origin {
-	if move, ok := cmd.(*shared.Move); ok {
-		return mvcc.Origin{Node: m.cfg.Self.Name, Endpoint: "move to the shared node " + move.Register.Node}
-	}
+// itself.
+func (m *Member) origin() mvcc.Origin {
 	return mvcc.Origin{Node: m.cfg.Self.Name, Endpoint: "shared node"}
 }
 
@@ -182,7 +179,11 @@ func (m *Member) origin(cmd any) mvcc.Origin {
 func (m *Member) write(ctx context.Context, token string, cmd any) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	result, err := m.cfg.Store.Apply(ctx, mvcc.WriteOptions{Token: token, Origin: m.origin(cmd)}, cmd)
+	origin := m.origin()
+	if move, ok := cmd.(*shared.Move); ok {
+		origin.Endpoint = "move to the shared node " + move.Register.Node
+	}
+	result, err := m.cfg.Store.Apply(ctx, mvcc.WriteOptions{Token: token, Origin: origin}, cmd)
 	if err != nil || result.Index == 0 {
 		return err
 	}

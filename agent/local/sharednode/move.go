@@ -139,7 +139,7 @@ func (m *Member) finishMoves(ctx context.Context) {
 // move.
 func (m *Member) finishMove(ctx context.Context, id string) error {
 	if m.cfg.Own.ClientService(id) != nil {
-		if err := m.cfg.Own.RemoveService(ctx, mvcc.WriteOptions{Origin: m.origin(nil)}, id); err != nil {
+		if err := m.cfg.Own.RemoveService(ctx, mvcc.WriteOptions{Origin: m.origin()}, id); err != nil {
 			return fmt.Errorf("cannot delete the local copy: %w", err)
 		}
 	}

@@ -36,8 +36,11 @@ func (t *Timers) Heartbeat(c *shared.Join) bool {
 func (t *Timers) Report(c *shared.Report) bool {
 	v := t.Machine.View()
 	row, stored := v.Shared.Check(c.Node, c.CheckID), v.Health.Check(c.Node, c.CheckID)
+	if row == nil {
+		return false
+	}
 	t.noteReport(row, c.Status)
-	if row == nil || row.TTLSince == 0 || stored.Status != c.Status || !t.restart(row, false) {
+	if row.TTLSince == 0 || stored.Status != c.Status || !t.restart(row, false) {
 		return false
 	}
 	if n := t.of(row.Node); n != nil {

@@ -122,8 +122,9 @@ func (n *nodeTimers) start(ctx context.Context, tasks *sync.WaitGroup) {
 		})
 	})
 	tasks.Go(func() {
+		changes := n.changedTimers(false, func(*state.View, *mvcc.Watch) {})
 		n.ttls.Run(ctx, deadline.Source[shared.Timer]{
-			Changes: n.changedTimers(false, nil), Expire: n.expireTimers, Serving: n.acceptsReports, What: "TTLs of shared checks", Logger: n.Logger,
+			Changes: changes, Expire: n.expireTimers, Serving: n.acceptsReports, What: "TTLs of shared checks", Logger: n.Logger,
 		})
 	})
 	tasks.Go(func() {
@@ -195,14 +196,12 @@ func countedTimers(c *shared.Check) iter.Seq2[shared.Timer, time.Duration] {
 // changedTimers returns a function for [deadline.Source.Changes], which lists the timers that have
 // changed since its previous call. If the parameter removal is true, the function lists
 // deregistration timers, and otherwise TTL timers. It also passes each view that it reads to the
-// callback observe, which may be nil.
+// callback observe.
 func (n *nodeTimers) changedTimers(removal bool, observe func(*state.View, *mvcc.Watch)) func(*mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
 	seen := shared.NewTable()
 	return func(w *mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
 		v, changes := n.Machine.View(), map[shared.Timer]time.Duration{}
-		if observe != nil {
-			observe(v, w)
-		}
+		observe(v, w)
 		for old, now := range v.Shared.Diff(seen, n.name, w) {
 			for timer := range old.Timers {
 				changes[timer] = 0

@@ -32,7 +32,7 @@ var errOvertaken = errors.New("the response arrived too slowly, so another serve
 func (h *Hedge) acquire(ctx context.Context, turn *hedgeTurn, r *QueryRequest) bool {
 	for began := time.Now(); !h.receiving.CompareAndSwap(nil, turn); r.progress() {
 		current := h.receiving.Load()
-		if time.Since(began) >= overtakeDelay && current.isSlow() && h.overtook.CompareAndSwap(false, true) {
+		if current != nil && time.Since(began) >= overtakeDelay && current.isSlow() && h.overtook.CompareAndSwap(false, true) {
 			close(current.overtaken)
 		}
 		if !backoff.Sleep(ctx, hedgePoll) {
@@ -45,11 +45,8 @@ func (h *Hedge) acquire(ctx context.Context, turn *hedgeTurn, r *QueryRequest) b
 // release lets another attempt receive the response.
 func (h *Hedge) release() { h.receiving.Store(nil) }
 
-// isSlow reports whether t has received less than a quarter of the response. t may be nil.
+// isSlow reports whether t has received less than a quarter of the response.
 func (t *hedgeTurn) isSlow() bool {
-	if t == nil {
-		return false
-	}
 	body := t.body.Load()
 	return body != nil && body.received.Load() < int64(body.size)/4
 }
