@@ -148,9 +148,9 @@ func (b *Bootstrapper) visibleServers() visible { return visibleTo(b.ID, b.Expec
 // visibleTo classifies the live servers from the viewpoint of the server self, whose
 // bootstrap_expect is expects. servers includes self, and its order does not affect the result.
 // Servers without bootstrap_expect take part in bootstrapping only while too few servers have the
-// setting. In releases up to 0.7, such servers never accept a proposal, so always including them
-// would block the other servers. The choice does not affect safety, because the protocol is safe
-// for any member lists.
+// setting. Every release that can run beside this one must apply the same rule, because a server
+// proposes only a member list that all of its members see too. The choice does not affect safety,
+// because the protocol is safe for any member lists.
 func visibleTo(self string, expects int, servers []gossip.Member) (out visible) {
 	if expects == 0 {
 		for _, m := range servers {

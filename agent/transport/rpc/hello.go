@@ -15,9 +15,8 @@ const (
 	// ProtocolCalls carries the Apply and Query calls of agents, over gRPC. The service is declared
 	// by hand, without Protocol Buffers.
 	ProtocolCalls byte = 2
-	// protocolFrames was an alternative to gRPC for short calls in the first release. It is no
-	// longer served, which makes agents of that release use gRPC for all calls.
-	protocolFrames byte = 3
+	// The number 3 must not be reused: the first release had it as an alternative to gRPC.
+
 	// protocolRemote is ProtocolCalls for a server of another datacenter. The caller belongs to
 	// another cluster, and never counts as a server of this one.
 	protocolRemote byte = 4

@@ -22,7 +22,8 @@ import (
 type State interface {
 	// HasPredecessor reports whether the cluster was created by a recovery. All servers of such a
 	// cluster know its ID before they use Raft. A Raft connection without a cluster ID must then
-	// come from a server of the replaced cluster that runs a release before 0.8, and is refused.
+	// come from a server of another cluster, and is refused. A server of the replaced cluster has no
+	// ID if it stopped after the bootstrap, before the first leader had sent it that ID.
 	HasPredecessor() bool
 }
 
@@ -408,8 +409,6 @@ func (m *Mux) checkHello(h hello, err error) Status {
 		return StatusUnknownFormat
 	case err != nil:
 		return StatusMalformed
-	case h.protocol == protocolFrames:
-		return StatusNotServed
 	case m.queueOf(h.protocol) == nil && h.protocol != protocolRenew:
 		return StatusUnknownProtocol
 	case h.protocol != protocolRemote && !sameCluster(h.cluster, m.cfg.Cluster.ID()):
