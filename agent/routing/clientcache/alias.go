@@ -24,7 +24,7 @@ func (c *Cache) ReadAliasTarget(ctx context.Context, from Reader, o mvcc.ReadOpt
 			r.err = errUnknownToken
 		}
 	case r.err != nil, since >= c.syncTime() && !lacksInstances(r.value):
-	case len(c.verdictsOn(ctx, mvcc.ReadOptions{Token: o.Token}, []heldItem{{target: target}}).verdicts) > 0:
+	case len(c.confirm(ctx, mvcc.ReadOptions{Token: o.Token}, []heldItem{{target: target}}).confirmations) > 0:
 		// The servers have just confirmed that they know the real state of the alias check's
 		// target. Read the target again, because the first result may be from before they knew it.
 		r = c.ask(ctx, from, mvcc.ReadOptions{Token: o.Token}, q)

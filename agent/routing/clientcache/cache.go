@@ -7,7 +7,7 @@
 //   - The generation of the servers' state changes when the servers are replaced or recovered.
 //   - To hold an instance is to add it to the servers' results, because they may have lost it.
 //   - To release an instance is to stop holding it.
-//   - A verdict is the servers' confirmation that a held instance is really up or down.
+//   - A confirmation is the servers' statement that a held instance is really up or down.
 //   - To follow an entry is to keep it up to date with a blocking query.
 package clientcache
 

@@ -51,12 +51,12 @@ type cacheFixture struct {
 	meta    mvcc.Meta
 	// instances lists the nodes that run each service whose name starts with "web". A trailing "!" means critical,
 	// and ":old" another port.
-	instances string
-	verdicts  map[string]health.Confirmation // by node
-	gone      []string
-	granted   acl.Granted
-	err       error
-	hung      bool
+	instances     string
+	confirmations map[string]health.Confirmation // by node
+	gone          []string
+	granted       acl.Granted
+	err           error
+	hung          bool
 	// respond, if it is set, can change or delay each response. requests records the reads.
 	respond  func(o mvcc.ReadOptions, q any, r *outcome)
 	requests []request
@@ -73,7 +73,7 @@ func withCache(t *testing.T, test func(*cacheFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		f := &cacheFixture{
-			t: t, changed: make(chan struct{}), instances: "a b", granted: acl.Granted{Accessor: "x", Open: true}, verdicts: map[string]health.Confirmation{},
+			t: t, changed: make(chan struct{}), instances: "a b", granted: acl.Granted{Accessor: "x", Open: true}, confirmations: map[string]health.Confirmation{},
 			meta: mvcc.Meta{Index: 100, KnownLeader: true, Generation: mvcc.Generation{Known: true, Cluster: 1}},
 		}
 		f.config = Config{
@@ -181,7 +181,7 @@ func (f *cacheFixture) evaluate(ctx context.Context, o mvcc.ReadOptions, q any) 
 	case *health.HeldQuery:
 		var list []health.Confirmation
 		for _, target := range q.Targets {
-			list = append(list, f.verdicts[target.Node])
+			list = append(list, f.confirmations[target.Node])
 		}
 		return list, meta, nil
 	case *prepared.Execute:

@@ -30,7 +30,7 @@ const (
 	// maxDelay is the longest delay of a response.
 	maxDelay = 3 * time.Second
 	// catchUp is the time in which a cache learns of a change from healthy servers.
-	catchUp = 3 * verdictWait
+	catchUp = 3 * confirmationWait
 	// external is the name of a node without an agent. If the servers lose its instance, nothing
 	// registers that instance again.
 	external = "c"
@@ -164,7 +164,7 @@ func (h *history) step() {
 	case n < 54:
 		h.restart(h.random.IntN(4) == 0)
 	case n < 59:
-		kind, delay := pick(h, serviceQuery, grantsQuery, verdictQuery), pick(h, 300*time.Millisecond, maxDelay)
+		kind, delay := pick(h, serviceQuery, grantsQuery, confirmationQuery), pick(h, 300*time.Millisecond, maxDelay)
 		h.note("delay query %d by %v", kind, delay)
 		h.servers.change(func() { h.servers.delay[kind] = delay })
 	case !h.healthy():

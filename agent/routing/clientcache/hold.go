@@ -55,9 +55,9 @@ type heldItem struct {
 
 func (i heldItem) isOver() bool { return time.Until(i.ends) <= 0 }
 
-// verdicts says, for instances and nodes that the servers may have lost, whether each is really up
-// or down. It has only those whose state the servers know.
-type verdicts map[health.HeldTarget]health.Confirmation
+// confirmations says, for instances and nodes that the servers may have lost, whether each is
+// really up or down. It has only those whose state the servers know.
+type confirmations map[health.HeldTarget]health.Confirmation
 
 // lostSince reports whether the servers may have lost data since they returned the result that e
 // has cached, and did so within the last holdLimit. meta is the metadata of their latest response.
@@ -143,8 +143,8 @@ func (t *table) holdWhole(e *entry) {
 }
 
 // reviseHold stops adding a lost instance to the entry's result once the instance's real state is
-// known. That state comes either from the servers' result or from the given verdicts, which must
-// not be newer than the result.
+// known. That state comes either from the servers' result or from the given confirmations, which
+// must not be newer than the result.
 //
 // The servers' result reveals the state in three cases: it lists the instance as available at the
 // same address and ports, it has listed the instance since the loss and no longer does, or the
@@ -152,7 +152,7 @@ func (t *table) holdWhole(e *entry) {
 //
 // If the servers' result has an available instance, reviseHold also shortens the deadlines of the
 // remaining lost instances to settleTime.
-func (t *table) reviseHold(e *entry, known verdicts) {
+func (t *table) reviseHold(e *entry, known confirmations) {
 	h, listed, lostQuery := e.hold, listingsIn(e.value), isLostQuery(e.value)
 	replaced := false
 	for target, l := range listed {
@@ -176,10 +176,10 @@ func (t *table) reviseHold(e *entry, known verdicts) {
 	t.publishHold(e)
 }
 
-// releases reports whether the servers' verdict on an instance, up or down, lets the cache stop
-// adding the instance to a result. lostQuery is set if the servers have lost the prepared query
-// itself. The cache must then keep adding a healthy instance, because no result from the servers
-// would contain it.
+// releases reports whether the servers' confirmation of an instance, up or down, lets the cache
+// stop adding the instance to a result. lostQuery is set if the servers have lost the prepared
+// query itself. The cache must then keep adding a healthy instance, because no result from the
+// servers would contain it.
 func releases(v health.Confirmation, lostQuery bool) bool {
 	return v == health.ConfirmedDown || (v == health.ConfirmedUp && !lostQuery)
 }
@@ -207,7 +207,7 @@ func (t *table) publishHold(e *entry) {
 
 // markDown hides from the result those lost instances that the servers report as down, and shows
 // again those that they report as up. It reports whether anything has changed.
-func (h *hold) markDown(known verdicts) (changed bool) {
+func (h *hold) markDown(known confirmations) (changed bool) {
 	for n, i := range h.items {
 		if v, ok := known[i.target]; ok && i.down != (v == health.ConfirmedDown) {
 			h.items[n].down, changed = !i.down, true

@@ -13,7 +13,7 @@ import (
 )
 
 func TestHeldInstancesAreReleased(t *testing.T) {
-	const margin = 2 * verdictWait
+	const margin = 2 * confirmationWait
 	for _, c := range []struct {
 		name, want string
 		event      func(*cacheFixture)
@@ -23,7 +23,7 @@ func TestHeldInstancesAreReleased(t *testing.T) {
 		{"critical in outdated data", "a b (2 held)", func(f *cacheFixture) { f.list("a!") }},
 		{"at its former port in outdated data", "a b (2 held)", func(f *cacheFixture) { f.list("a:old") }},
 		{"deregistered", "b (1 held)", func(f *cacheFixture) { f.list("a!"); f.list("") }},
-		{"its agent has synced", "b (1 held)", func(f *cacheFixture) { f.set(func() { f.verdicts["a"] = health.ConfirmedUp }) }},
+		{"its agent has synced", "b (1 held)", func(f *cacheFixture) { f.set(func() { f.confirmations["a"] = health.ConfirmedUp }) }},
 		{"its node has failed", "a (1 held)", func(f *cacheFixture) { f.set(func() { f.gone = []string{"b"} }) }},
 		{"just replaced", "a b c (2 held)", func(f *cacheFixture) { f.list("c"); time.Sleep(settleTime - 2*margin) }},
 		{"replaced", "c", func(f *cacheFixture) { f.list("c"); time.Sleep(settleTime) }},
@@ -75,7 +75,7 @@ func TestFormerPrimaryIsNeverShownBesideTheNewOne(t *testing.T) {
 	withCache(t, func(f *cacheFixture) {
 		f.list("a")
 		f.wantThrough(defaultRead, "a")
-		f.set(func() { f.verdicts["a"] = health.ConfirmedUp })
+		f.set(func() { f.confirmations["a"] = health.ConfirmedUp })
 		f.wipe("b", nil)
 		f.want("b")
 	})
@@ -152,7 +152,7 @@ func TestFirstStartOfAClusterIsNoLoss(t *testing.T) {
 
 func TestAliasTargetIsUnknownUntilItsAgentHasSynced(t *testing.T) {
 	for name, end := range map[string]func(*cacheFixture){
-		"synced": func(f *cacheFixture) { f.set(func() { f.verdicts["a"] = health.ConfirmedDown }) },
+		"synced": func(f *cacheFixture) { f.set(func() { f.confirmations["a"] = health.ConfirmedDown }) },
 		"failed": func(f *cacheFixture) { f.set(func() { f.gone = []string{"a"} }) },
 		"hour":   func(*cacheFixture) { time.Sleep(holdLimit) },
 	} {
@@ -191,14 +191,14 @@ func TestLostTokenGetsNoStoppedInstance(t *testing.T) {
 	withCache(t, func(f *cacheFixture) {
 		f.want("a b")
 		f.wipe("", errNoToken)
-		f.set(func() { f.verdicts["a"], f.verdicts["b"] = health.ConfirmedDown, health.ConfirmedUp })
-		time.Sleep(2 * verdictWait)
+		f.set(func() { f.confirmations["a"], f.confirmations["b"] = health.ConfirmedDown, health.ConfirmedUp })
+		time.Sleep(2 * confirmationWait)
 		f.want("b (1 held)")
-		f.set(func() { f.verdicts["b"] = health.ConfirmedDown })
-		time.Sleep(2 * verdictWait)
+		f.set(func() { f.confirmations["b"] = health.ConfirmedDown })
+		time.Sleep(2 * confirmationWait)
 		f.wantDNS("web", "incomplete error")
-		f.set(func() { f.verdicts["a"] = health.ConfirmedUp })
-		time.Sleep(2 * verdictWait)
+		f.set(func() { f.confirmations["a"] = health.ConfirmedUp })
+		time.Sleep(2 * confirmationWait)
 		f.want("a (1 held)")
 	})
 }
@@ -229,8 +229,8 @@ func TestTokenIsLostDuringAHold(t *testing.T) {
 		f.wipe("a", nil)
 		f.want("a b (1 held)")
 		f.wipe("", errNoToken)
-		f.set(func() { f.verdicts["a"] = health.ConfirmedDown })
-		time.Sleep(2 * verdictWait)
+		f.set(func() { f.confirmations["a"] = health.ConfirmedDown })
+		time.Sleep(2 * confirmationWait)
 		f.want("b (1 held)")
 	})
 }
@@ -249,7 +249,7 @@ func TestHolds(t *testing.T) {
 			f.wipe("c", nil)
 			time.Sleep(settleTime - time.Second)
 			f.list("c d")
-			time.Sleep(2 * verdictWait)
+			time.Sleep(2 * confirmationWait)
 			f.want("c d")
 		},
 		"a node at its former address is no replacement": func(f *cacheFixture) {

@@ -54,12 +54,12 @@ const (
 	// heldWait is the longest time for which a client's blocking query waits while its result
 	// includes instances that the servers may have lost.
 	heldWait = 5 * time.Second
-	// verdictWait is the wait time of the blocking query that asks the servers about instances that
-	// they may have lost. The cache checks the deadlines of those instances only between two
-	// queries, so it can miss a deadline by this much. verdictPause is the minimum time between two
-	// such queries.
-	verdictWait  = 2 * time.Second
-	verdictPause = 50 * time.Millisecond
+	// confirmationWait is the wait time of the blocking query that asks the servers about instances
+	// that they may have lost. The cache checks the deadlines of those instances only between two
+	// queries, so it can miss a deadline by this much. confirmationPause is the minimum time
+	// between two such queries.
+	confirmationWait  = 2 * time.Second
+	confirmationPause = 50 * time.Millisecond
 	// unknownTokenRetry is the time between refreshes of an entry whose token the servers have lost.
 	unknownTokenRetry = 30 * time.Second
 	// tokenUseWindow applies to a token that the servers have lost. [Cache.Status] reports the

@@ -145,7 +145,7 @@ func TestUndoneTokenKeepsOnlyItsResults(t *testing.T) {
 				f.t.Errorf("the status lists %+v", held)
 			}
 
-			f.set(func() { f.verdicts["b"] = health.ConfirmedDown })
+			f.set(func() { f.confirmations["b"] = health.ConfirmedDown })
 			time.Sleep(holdLimit / 2)
 			f.want("a (1 held)")
 			f.fail(errDown)
@@ -166,7 +166,7 @@ func TestUndoneTokenKeepsOnlyItsResults(t *testing.T) {
 			time.Sleep(holdLimit/2 - time.Second)
 			f.wantPermissions(mvcc.Denied)
 			f.want("a (1 held)")
-			time.Sleep(verdictWait)
+			time.Sleep(confirmationWait)
 			f.want("denied error")
 		})
 	}

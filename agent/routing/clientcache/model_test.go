@@ -70,14 +70,14 @@ func (s serverState) evaluate(token string, q any) (value any, meta mvcc.Meta, e
 		meta.Index = max(s.aclIndex, s.began, 1)
 		return &acl.Granted{Accessor: "x", Open: allowed == readsAll}, meta, nil
 	case *health.HeldQuery:
-		verdicts := make([]health.Confirmation, len(q.Targets))
+		confirmations := make([]health.Confirmation, len(q.Targets))
 		for i, t := range q.Targets {
 			if s.confirmed[t.Node] && allowed == readsAll {
-				verdicts[i] = map[bool]health.Confirmation{true: health.ConfirmedUp, false: health.ConfirmedDown}[s.web[t.Node]]
+				confirmations[i] = map[bool]health.Confirmation{true: health.ConfirmedUp, false: health.ConfirmedDown}[s.web[t.Node]]
 			}
 		}
 		meta.Index = max(s.index, 1)
-		return verdicts, meta, nil
+		return confirmations, meta, nil
 	}
 	entries := []health.Entry{}
 	for _, node := range slices.Sorted(maps.Keys(s.web)) {
@@ -94,7 +94,7 @@ type queryKind int
 const (
 	serviceQuery queryKind = iota
 	grantsQuery
-	verdictQuery
+	confirmationQuery
 	queryKinds
 )
 
@@ -103,7 +103,7 @@ func kindOf(q any) queryKind {
 	case *acl.GrantsQuery:
 		return grantsQuery
 	case *health.HeldQuery:
-		return verdictQuery
+		return confirmationQuery
 	}
 	return serviceQuery
 }

@@ -170,15 +170,15 @@ func (t *table) scaled(d time.Duration) time.Duration {
 // adding. applyResponse may unlock c.mu while it asks the servers about such instances.
 func (c *Cache) applyResponse(ctx context.Context, e *entry, r outcome) (held bool, err error) {
 	if r.err == nil && !e.newerThan(r.meta) {
-		var known verdictReply
+		var known confirmationReply
 		candidates := c.holdCandidates(e, r.answer)
 		if len(candidates) > 0 || e.hold != nil {
 			c.awaitGrants(ctx, e.owner)
 		}
 		if len(candidates) > 0 {
-			held, known = true, c.verdictsOn(ctx, mvcc.ReadOptions{Token: e.key.token}, candidates)
+			held, known = true, c.confirm(ctx, mvcc.ReadOptions{Token: e.key.token}, candidates)
 		}
-		if len(known.verdicts) > 0 || e.mayLackReleased(r.meta) {
+		if len(known.confirmations) > 0 || e.mayLackReleased(r.meta) {
 			return true, c.updateFromLeader(ctx, e, known)
 		}
 	}
@@ -187,26 +187,26 @@ func (c *Cache) applyResponse(ctx context.Context, e *entry, r outcome) (held bo
 }
 
 // updateFromLeader reads an entry's query again in the default consistency mode, so that the result
-// is at least as new as all earlier responses and verdicts. It then updates the entry with that
-// result, and with the given verdicts on whether lost instances are up or down.
-func (c *Cache) updateFromLeader(ctx context.Context, e *entry, known verdictReply) error {
+// is at least as new as all earlier responses and confirmations. It then updates the entry with
+// that result, and with the given confirmations of whether lost instances are up or down.
+func (c *Cache) updateFromLeader(ctx context.Context, e *entry, known confirmationReply) error {
 	before := e.meta
 	switch r := c.ask(ctx, c.from, mvcc.ReadOptions{Token: e.key.token}, e.q); {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case r.err == nil && e.meta != before && e.mayLackReleased(r.meta): // a newer result has arrived meanwhile
 		return e.err
-	case r.meta.Generation != known.generation: // the verdicts are from another generation
+	case r.meta.Generation != known.generation: // the confirmations are from another generation
 		return c.update(e, r, nil)
 	default:
-		return c.update(e, r, known.verdicts)
+		return c.update(e, r, known.confirmations)
 	}
 }
 
-// update applies a response to an entry, together with the servers' verdicts on its held instances.
-// The response must not be older than the verdicts. It returns an error if the response has not
-// replaced the entry's result.
-func (t *table) update(e *entry, r outcome, known verdicts) error {
+// update applies a response to an entry, together with the servers' confirmations of its held
+// instances. The response must not be older than the confirmations. It returns an error if the
+// response has not replaced the entry's result.
+func (t *table) update(e *entry, r outcome, known confirmations) error {
 	defer e.notify()
 	if e.value == nil && e.key.datacenter == "" {
 		r.err = t.checkFirst(e.q, r)
@@ -235,7 +235,7 @@ func (t *table) update(e *entry, r outcome, known verdicts) error {
 
 // store replaces the result of the entry e with a. known holds what the servers have confirmed
 // about the instances that the cache adds to that result after a loss of data.
-func (t *table) store(e *entry, a answer, known verdicts) {
+func (t *table) store(e *entry, a answer, known confirmations) {
 	before, previous, from := e.served(), e.answer, e.origin()
 	if t.lostSince(e, a.meta) {
 		t.beginHold(e, t.lostAt.Add(holdLimit))

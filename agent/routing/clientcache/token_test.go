@@ -194,30 +194,30 @@ func TestLostTokens(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			f.want("a b (2 held)")
 		},
-		"do not regain a stopped instance without a verdict": func(f *cacheFixture) {
+		"do not regain a stopped instance without a confirmation": func(f *cacheFixture) {
 			f.want("a b")
 			f.wipe("", errNoToken)
-			f.set(func() { f.verdicts["a"] = health.ConfirmedDown })
-			time.Sleep(2 * verdictWait)
-			f.set(func() { clear(f.verdicts) })
-			time.Sleep(2 * verdictWait)
+			f.set(func() { f.confirmations["a"] = health.ConfirmedDown })
+			time.Sleep(2 * confirmationWait)
+			f.set(func() { clear(f.confirmations) })
+			time.Sleep(2 * confirmationWait)
 			f.want("b (1 held)")
 			f.check(len(f.cache.Status().Held) == 1, "the status lists it")
 			f.set(func() { f.err, f.instances = nil, "b" })
 			time.Sleep(2 * followRetry)
 			f.wantThrough(defaultRead, "b")
 		},
-		"ignore the verdicts of another generation": func(f *cacheFixture) {
+		"ignore the confirmations of another generation": func(f *cacheFixture) {
 			f.want("a b")
 			f.wipe("", errNoToken)
 			f.set(func() {
-				f.verdicts["a"], f.respond = health.ConfirmedDown, func(o mvcc.ReadOptions, _ any, r *outcome) {
+				f.confirmations["a"], f.respond = health.ConfirmedDown, func(o mvcc.ReadOptions, _ any, r *outcome) {
 					if o.Token == ownToken {
 						r.meta.Generation.Cluster, r.meta.KnownLeader = 9, false
 					}
 				}
 			})
-			time.Sleep(2 * verdictWait)
+			time.Sleep(2 * confirmationWait)
 			f.want("a b (2 held)")
 		},
 		"are held by an agent without tokens": func(f *cacheFixture) {
@@ -225,7 +225,7 @@ func TestLostTokens(t *testing.T) {
 			f.restart()
 			f.want("a b")
 			f.wipe("", errNoToken)
-			time.Sleep(2 * verdictWait)
+			time.Sleep(2 * confirmationWait)
 			f.want("a b (2 held)")
 		},
 		"keep an alias check's status": func(f *cacheFixture) {

@@ -8,17 +8,17 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-// verdictReply is the response to a [health.HeldQuery], which asks the servers for the real state
-// of held instances. Its index is zero if the query has failed.
-type verdictReply struct {
-	verdicts   verdicts
-	generation mvcc.Generation
-	index      uint64
+// confirmationReply is the response to a [health.HeldQuery], which asks the servers for the real
+// state of held instances. Its index is zero if the query has failed.
+type confirmationReply struct {
+	confirmations confirmations
+	generation    mvcc.Generation
+	index         uint64
 }
 
-// verdictsOn asks the servers whether each of the held items is really up or down. It releases c.mu
+// confirm asks the servers whether each of the held items is really up or down. It releases c.mu
 // during the request.
-func (c *Cache) verdictsOn(ctx context.Context, o mvcc.ReadOptions, items []heldItem) (reply verdictReply) {
+func (c *Cache) confirm(ctx context.Context, o mvcc.ReadOptions, items []heldItem) (reply confirmationReply) {
 	distinct, q := map[health.HeldTarget]bool{}, new(health.HeldQuery)
 	for _, i := range items {
 		distinct[i.target] = true
@@ -40,10 +40,10 @@ func (c *Cache) verdictsOn(ctx context.Context, o mvcc.ReadOptions, items []held
 	if len(list) != len(q.Targets) || r.meta.Generation != c.state.generation {
 		return reply
 	}
-	reply = verdictReply{verdicts{}, r.meta.Generation, r.meta.Index}
+	reply = confirmationReply{confirmations{}, r.meta.Generation, r.meta.Index}
 	for i, v := range list {
 		if v != health.Unconfirmed {
-			reply.verdicts[q.Targets[i]] = v
+			reply.confirmations[q.Targets[i]] = v
 		}
 	}
 	return reply
@@ -62,16 +62,16 @@ func (c *Cache) watchHolds(o *owner, token string) {
 		if len(items) == 0 {
 			return
 		}
-		reply := c.verdictsOn(c.ctx, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale, Index: index, Wait: c.scaled(verdictWait)}, items)
-		for _, e := range o.decidedBy(reply.verdicts) {
+		reply := c.confirm(c.ctx, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale, Index: index, Wait: c.scaled(confirmationWait)}, items)
+		for _, e := range o.decidedBy(reply.confirmations) {
 			_ = c.updateFromLeader(c.ctx, e, reply) // on error, the next iteration tries again
 		}
 		if !o.heldUntil.IsZero() {
 			c.hideStopped(o, items)
 		}
-		pause := verdictPause
+		pause := confirmationPause
 		if index = reply.index; index == 0 {
-			pause = verdictWait
+			pause = confirmationWait
 		}
 		c.sleep(c.ctx, c.scaled(pause))
 	}
@@ -83,7 +83,7 @@ func (c *Cache) watchHolds(o *owner, token string) {
 // service:read and node:read for that query, and the agent token needs only service:read.
 func (c *Cache) hideStopped(o *owner, items []heldItem) {
 	for _, token := range c.ownTokens() {
-		known := c.verdictsOn(c.ctx, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, items).verdicts
+		known := c.confirm(c.ctx, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, items).confirmations
 		for e := range o.entries {
 			if e.hold != nil && e.hold.markDown(known) {
 				c.publishHold(e)
@@ -92,9 +92,10 @@ func (c *Cache) hideStopped(o *owner, items []heldItem) {
 	}
 }
 
-// decidedBy returns the token's cache entries that must be updated because of the given verdicts.
-// Those are the entries to which the cache adds a lost instance whose real state is now known.
-func (o *owner) decidedBy(known verdicts) (entries []*entry) {
+// decidedBy returns the token's cache entries that must be updated because of the given
+// confirmations. Those are the entries to which the cache adds a lost instance whose real state is
+// now known.
+func (o *owner) decidedBy(known confirmations) (entries []*entry) {
 	for e := range o.entries {
 		if e.hold != nil && slices.ContainsFunc(e.hold.items, func(i heldItem) bool { return releases(known[i.target], isLostQuery(e.value)) }) {
 			entries = append(entries, e)

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
-func TestVerdicts(t *testing.T) {
+func TestConfirmations(t *testing.T) {
 	type held = *health.HeldQuery
 	// unusable returns a scenario in which change spoils the servers' response about the instances
 	// that they have lost. The cache must then keep serving those instances.
@@ -23,10 +23,10 @@ func TestVerdicts(t *testing.T) {
 					change(r)
 				}
 			}
-			f.verdicts["a"], f.verdicts["b"] = health.ConfirmedDown, health.ConfirmedDown
+			f.confirmations["a"], f.confirmations["b"] = health.ConfirmedDown, health.ConfirmedDown
 			f.wipe("", nil)
 			sent[held](f)
-			time.Sleep(10 * verdictWait)
+			time.Sleep(10 * confirmationWait)
 			f.want("a b (2 held)")
 			count := len(sent[held](f))
 			f.check(count <= 11, "the servers were asked %d times", count)
@@ -66,7 +66,7 @@ func TestVerdicts(t *testing.T) {
 			f.want("a b")
 			f.wipe("", nil)
 			f.list("a b")
-			time.Sleep(3 * verdictWait)
+			time.Sleep(3 * confirmationWait)
 			f.cache.mu.Lock()
 			defer f.cache.mu.Unlock()
 			f.check(!f.cache.owners[ownerKey{token: secret}].watching, "the goroutine still runs")
@@ -75,17 +75,17 @@ func TestVerdicts(t *testing.T) {
 			f.want("a b")
 			f.wipe("", nil)
 			f.set(func() {
-				f.verdicts["a"] = health.ConfirmedUp
+				f.confirmations["a"] = health.ConfirmedUp
 				f.respond = func(o mvcc.ReadOptions, q any, _ *outcome) {
 					if _, ok := q.(held); ok {
 						f.mu.Lock()
 						defer f.mu.Unlock()
 						f.meta.Generation.Cluster, f.respond = 9, nil
-						clear(f.verdicts)
+						clear(f.confirmations)
 					}
 				}
 			})
-			time.Sleep(verdictWait + time.Second)
+			time.Sleep(confirmationWait + time.Second)
 			f.want("a b (2 held)")
 		},
 		"are not undone by an older result": func(f *cacheFixture) {
