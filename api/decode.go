@@ -114,8 +114,8 @@ func asUTF8(failed string, text []byte) ([]byte, error) {
 // hintTenancy rewrites the error for an unknown Namespace or Partition field to name the
 // unsupported feature.
 func hintTenancy(err error) error {
-	var r *statusError
-	if !errors.As(err, &r) {
+	r, ok := errors.AsType[*statusError](err)
+	if !ok {
 		return err
 	}
 	for field, text := range map[string]string{"Namespace": textNoNamespaces, "Partition": textNoPartitions} {

@@ -137,9 +137,9 @@ func (u *upload) Read(p []byte) (int, error) {
 // explain returns the error for the client if reading the upload has failed. Otherwise it returns
 // err.
 func (u *upload) explain(err error) error {
-	var over *http.MaxBytesError
+	_, isTooLarge := errors.AsType[*http.MaxBytesError](u.failed)
 	switch {
-	case errors.As(u.failed, &over):
+	case isTooLarge:
 		return archiveTooLarge()
 	case errors.Is(u.failed, os.ErrDeadlineExceeded):
 		return refuse(http.StatusRequestTimeout, "The snapshot upload timed out: each %d bytes must be received within %s", maxPiece, pieceTime)

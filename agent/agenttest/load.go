@@ -423,13 +423,13 @@ func (l *Load) request(ctx context.Context, t Target, method, path string, body 
 // outcomeOf classifies the error of a request. It recognizes the messages with which Muster
 // guarantees that a request had no effect.
 func outcomeOf(err error) Outcome {
-	var refused *refusedError
+	refused, isRefused := errors.AsType[*refusedError](err)
 	switch {
 	case err == nil:
 		return Done
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return Refused
-	case !errors.As(err, &refused):
+	case !isRefused:
 		return Unknown
 	case strings.HasPrefix(refused.text, "No cluster leader"),
 		strings.HasPrefix(refused.text, "No known Consul servers"),

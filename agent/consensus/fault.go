@@ -210,11 +210,11 @@ func (n *Node) Fault() *Fault {
 
 // withFault adds the current disk fault to err, unless there is none or err already wraps one.
 func (n *Node) withFault(err error) error {
-	var fault *Fault
-	if errors.As(err, &fault) {
+	if _, ok := errors.AsType[*Fault](err); ok {
 		return err
 	}
-	if fault = n.Fault(); fault == nil {
+	fault := n.Fault()
+	if fault == nil {
 		return err
 	}
 	return fmt.Errorf("%w: %w", err, fault)

@@ -117,8 +117,7 @@ func waitLeader(n *Node) error {
 // isFault checks that err matches kind, wraps a Fault, and contains all the given words.
 func isFault(t *testing.T, what string, err, kind error, words ...string) {
 	t.Helper()
-	var fault *Fault
-	if !errors.Is(err, kind) || !errors.As(err, &fault) {
+	if _, ok := errors.AsType[*Fault](err); !errors.Is(err, kind) || !ok {
 		t.Errorf("%s: %v, want %q and a fault", what, err, kind)
 		return
 	}

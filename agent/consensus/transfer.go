@@ -163,8 +163,7 @@ func (n *Node) yieldTo(id string, term uint64) error {
 	defer resume()
 	timeout := n.cfg.timeout()
 	_, err := within(timeout, func() (any, error) { return nil, n.transport.sendTimeoutNow(id, term) })
-	var unreached *dialError
-	if errors.As(err, &unreached) || (err != nil && strings.HasPrefix(err.Error(), transferRefused)) {
+	if _, unreached := errors.AsType[*dialError](err); unreached || (err != nil && strings.HasPrefix(err.Error(), transferRefused)) {
 		n.lease.resume(term)
 		return fmt.Errorf("did not accept leadership: %w", err)
 	}

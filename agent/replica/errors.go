@@ -58,7 +58,7 @@ func noLeader(err error) error {
 // Error converts an error of package consensus into an [mvcc.Error], whose code determines the
 // response to the client. It returns other errors unchanged.
 func Error(err error) error {
-	var fault *consensus.Fault
+	_, isFault := errors.AsType[*consensus.Fault](err)
 	switch {
 	case err == nil:
 		return nil
@@ -74,7 +74,7 @@ func Error(err error) error {
 		return &mvcc.Error{Code: mvcc.TooLarge, Text: err.Error()}
 	case errors.Is(err, consensus.ErrStopped):
 		return &mvcc.Error{Code: mvcc.ShuttingDown, Text: "the agent is shutting down"}
-	case errors.As(err, &fault): // the request had no effect
+	case isFault: // the request had no effect
 		return noLeader(err)
 	case errors.Is(err, consensus.ErrBusy): // a disk fault would have matched the previous case
 		return &mvcc.Error{Code: mvcc.RetryLater, Text: err.Error()}

@@ -98,8 +98,8 @@ func TestDamagedArchiveIsNeverRead(t *testing.T) {
 		if i == 0 {
 			words = "is empty: it has 0 bytes"
 		}
-		var fault *SnapshotFileFault
-		if !errors.As(err, &fault) || !strings.HasPrefix(fault.What, words) || !strings.HasSuffix(err.Error(), ": it "+fault.What) {
+		fault, ok := errors.AsType[*SnapshotFileFault](err)
+		if !ok || !strings.HasPrefix(fault.What, words) || !strings.HasSuffix(err.Error(), ": it "+fault.What) {
 			t.Errorf("an archive cut off after %d bytes: %v", i, err)
 		}
 	}
@@ -306,8 +306,8 @@ func TestArchiveFaults(t *testing.T) {
 		"a flipped sum, 2": {packed(t, []file{files[0], files[1], {name: archiveSums, body: bent(files[2].body)}}, 0), "is damaged: its files do not match its SHA256SUMS"},
 	} {
 		_, _, err := VerifySnapshotFile(bytes.NewReader(c.content), nil)
-		var fault *SnapshotFileFault
-		if !errors.As(err, &fault) || !strings.HasPrefix(fault.What, c.want) || strings.Contains(err.Error(), "\n") {
+		fault, ok := errors.AsType[*SnapshotFileFault](err)
+		if !ok || !strings.HasPrefix(fault.What, c.want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: %q, want that it %s", name, err, c.want)
 		}
 	}

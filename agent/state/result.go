@@ -28,8 +28,8 @@ func refused(err error) *Result {
 	if ops, ok := errors.AsType[opErrors](err); ok {
 		return &Result{Txn: &health.Outcome{Errors: ops}}
 	}
-	var coded *mvcc.Error
-	if !errors.As(err, &coded) {
+	coded, ok := errors.AsType[*mvcc.Error](err)
+	if !ok {
 		coded = &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
 	}
 	return &Result{Err: coded}

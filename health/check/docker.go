@@ -105,9 +105,9 @@ func (c *dockerChecker) checkUnfinished(ctx context.Context) error {
 		return nil
 	}
 	state, err := c.inspect(ctx, c.unfinished)
-	var refused *dockerError
+	refused, isRefused := errors.AsType[*dockerError](err)
 	switch {
-	case errors.As(err, &refused) && refused.status < http.StatusInternalServerError:
+	case isRefused && refused.status < http.StatusInternalServerError:
 	case err != nil:
 		return err
 	case state.Running:

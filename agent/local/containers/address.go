@@ -20,7 +20,10 @@ type foreignError string
 
 func (e foreignError) Error() string { return string(e) }
 
-func isForeign(err error) bool { return errors.As(err, new(foreignError)) }
+func isForeign(err error) bool {
+	_, ok := errors.AsType[foreignError](err)
+	return ok
+}
 
 const (
 	errNoSharedNetwork foreignError = "it shares no network with the agent; connect both to one, or set the label " +

@@ -155,9 +155,9 @@ func (s *Store) demote(id string, err error) {
 // for a server that has a leader. The outcome is unknown if the server did not respond, or if the
 // server got no response from its leader or from a quorum.
 func (s *Store) noteUnknownOutcome(id string, err error) {
-	var known *mvcc.Error
+	known, isKnown := errors.AsType[*mvcc.Error](err)
 	switch {
-	case !errors.As(err, &known):
+	case !isKnown:
 		s.Servers.Failed(id)
 		s.Servers.markWriteFailed()
 	case known.Code == mvcc.Timeout:
@@ -261,9 +261,9 @@ func (s *Store) describeFailure(ctx context.Context, id string, err error) strin
 	if id != "" {
 		server = "server " + s.Servers.Name(id)
 	}
-	var silence *rpc.Silence
+	silence, isSilent := errors.AsType[*rpc.Silence](err)
 	switch {
-	case errors.As(err, &silence):
+	case isSilent:
 		return fmt.Sprintf("%s has been unresponsive for %v", server, silence.For.Round(100*time.Millisecond))
 	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), rpc.ErrDeposed):
 		return fmt.Sprintf("the request was canceled before %s responded", server)

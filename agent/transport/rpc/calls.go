@@ -139,8 +139,8 @@ func (u *unsent) Unwrap() error { return u.err }
 //   - the server was already known to be unresponsive; or
 //   - the server rejected the call before its handler saw it.
 func Unsent(err error) bool {
-	var u *unsent
-	return errors.As(err, &u)
+	_, ok := errors.AsType[*unsent](err)
+	return ok
 }
 
 // lost wraps the error of a call during which the connection broke or the server became
@@ -153,6 +153,6 @@ func (l *lost) Unwrap() error { return l.err }
 // Lost reports whether the connection broke, or the server became unresponsive, during a call. The
 // server may or may not have executed the call. It is safe to repeat a read.
 func Lost(err error) bool {
-	var l *lost
-	return errors.As(err, &l)
+	_, ok := errors.AsType[*lost](err)
+	return ok
 }

@@ -152,11 +152,11 @@ func TestErrorsCross(t *testing.T) {
 				if err == nil || Unsent(err) || Lost(err) {
 					t.Fatalf("error %v, unsent %t, lost %t", err, Unsent(err), Lost(err))
 				}
-				var coded *mvcc.Error
+				coded, isCoded := errors.AsType[*mvcc.Error](err)
 				switch {
 				case c.is != nil && !errors.Is(err, c.is):
 					t.Errorf("error %v, want %v", err, c.is)
-				case c.is == nil && (!errors.As(err, &coded) || coded.Code != c.code || coded.Text != c.text):
+				case c.is == nil && (!isCoded || coded.Code != c.code || coded.Text != c.text):
 					t.Errorf("error %#v, want code %d, %q", err, c.code, c.text)
 				}
 			}

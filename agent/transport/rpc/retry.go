@@ -22,8 +22,8 @@ func Undone(err error) bool {
 // TryElsewhere reports whether another server may be able to serve a failed read: the connection
 // failed, the call timed out, or [Undone] reports true.
 func TryElsewhere(err error) bool {
-	var known *mvcc.Error
-	return !errors.As(err, &known) || Undone(known)
+	known, ok := errors.AsType[*mvcc.Error](err)
+	return !ok || Undone(known)
 }
 
 // broken is the error of a call whose connection was closed or reset.

@@ -81,18 +81,19 @@ func TestSilentServer(t *testing.T) {
 	p.stop()
 	began := time.Now()
 	_, err := c.Apply(t.Context(), "a", &ApplyRequest{})
-	var silence *Silence
-	if !Lost(err) || Unsent(err) || !errors.As(err, &silence) || silence.To != "a" || silence.For < silenceChecks*silenceCheckInterval {
+	silence, ok := errors.AsType[*Silence](err)
+	if !Lost(err) || Unsent(err) || !ok || silence.To != "a" || silence.For < silenceChecks*silenceCheckInterval {
 		t.Errorf("after %v: %v", time.Since(began), err)
 	}
-	if err := await(t, "the blocking query", blocked); !Lost(err) || !errors.As(err, &silence) {
+	err = await(t, "the blocking query", blocked)
+	if _, ok := errors.AsType[*Silence](err); !Lost(err) || !ok {
 		t.Errorf("the blocking query ended with %v", err)
 	}
 	for _, err := range []error{
 		func() error { _, err := c.Apply(t.Context(), "a", &ApplyRequest{}); return err }(),
 		c.Query(t.Context(), "a", &QueryRequest{}, func(Reply) error { return nil }),
 	} {
-		if !errors.As(err, &silence) || !Unsent(err) || !strings.Contains(err.Error(), `server "a" has been unresponsive for`) {
+		if _, ok := errors.AsType[*Silence](err); !ok || !Unsent(err) || !strings.Contains(err.Error(), `server "a" has been unresponsive for`) {
 			t.Errorf("a call to a server that is known to be silent: %v", err)
 		}
 	}

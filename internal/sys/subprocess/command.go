@@ -60,8 +60,7 @@ func (c *Command) Run(ctx context.Context, in io.Reader, out, errs io.Writer) (c
 	if reap(group) && len(c.OrphanGroups) < MaxOrphanGroups {
 		c.OrphanGroups = append(c.OrphanGroups, group)
 	}
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) && !errors.Is(err, exec.ErrWaitDelay) {
+	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited && !errors.Is(err, exec.ErrWaitDelay) {
 		return 0, err
 	}
 	return cmd.ProcessState.ExitCode(), nil

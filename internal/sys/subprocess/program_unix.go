@@ -34,13 +34,13 @@ func ProgramFault(program string) string {
 // searchFault is like [ProgramFault], but waits while a file system hangs.
 func searchFault(program string) string {
 	path, err := exec.LookPath(program)
-	var missing *exec.Error
+	missing, isMissing := errors.AsType[*exec.Error](err)
 	switch {
 	case strings.Contains(program, "/"):
 		return programFault(program)
 	case err == nil:
 		return programFault(path)
-	case errors.As(err, &missing) && !errors.Is(err, exec.ErrDot):
+	case isMissing && !errors.Is(err, exec.ErrDot):
 		return missing.Err.Error()
 	}
 	return ""

@@ -152,11 +152,11 @@ func checkStable(path, dir string) (*legacyLog, error) {
 // boltError converts an error from opening a bolt file into ErrLocked, ErrDamaged or a plain I/O
 // error.
 func boltError(path, dir string, err error) error {
-	var pathError *os.PathError
+	_, isPathError := errors.AsType[*os.PathError](err)
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
 		return fmt.Errorf("%w: cannot lock %s within %v: another process has it open; stop that process, or use another data directory", ErrLocked, path, LockTimeout)
-	case errors.As(err, &pathError):
+	case isPathError:
 		return fmt.Errorf("cannot open the Raft log: %w", err)
 	}
 	return damaged(path, dir, err)

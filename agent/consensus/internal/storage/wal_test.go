@@ -267,8 +267,8 @@ func TestEveryWrongBitIsFound(t *testing.T) {
 			}
 			count, err := f.read()
 			named := err != nil && strings.Contains(err.Error(), "entry ") || name == manifestFile
-			var about *fileError
-			if at < end && (!errors.As(err, &about) || about.path != path || !named) || at >= end && err == nil && count != 20 {
+			about, ok := errors.AsType[*fileError](err)
+			if at < end && (!ok || about.path != path || !named) || at >= end && err == nil && count != 20 {
 				t.Errorf("bit %d of byte %d in %s, which ends at %d: %d entries, %v", bit, at, name, end, count, err)
 			}
 			if _, err := file.WriteAt(data[at:at+1], int64(at)); err != nil {
@@ -304,7 +304,8 @@ func TestLostSectorBeforeLaterWritesIsFound(t *testing.T) {
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if count, err := f.read(); !errors.As(err, new(*fileError)) {
+	count, err := f.read()
+	if _, ok := errors.AsType[*fileError](err); !ok {
 		t.Errorf("got %d entries, %v", count, err)
 	}
 }
@@ -328,8 +329,8 @@ func TestWrongFiles(t *testing.T) {
 		} {
 			change()
 			_, err := f.read()
-			var about *fileError
-			if !errors.As(err, &about) || about.path != path {
+			about, ok := errors.AsType[*fileError](err)
+			if !ok || about.path != path {
 				t.Errorf("%s is %s: %v", name, what, err)
 			}
 			if err := os.WriteFile(path, whole[name], 0o600); err != nil {

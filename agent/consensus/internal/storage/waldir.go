@@ -262,11 +262,11 @@ func (f walDir) scan(dir string, check func([]byte) error) (scanned *scan, repai
 	}
 	list, end, err := f.read(scanned.stored)
 	err = scanned.finish(err)
-	var inFile *fileError
+	inFile, isInFile := errors.AsType[*fileError](err)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return nil, nil, fmt.Errorf("cannot open the Raft log: %w", err)
-	case errors.As(err, &inFile):
+	case isInFile:
 		return nil, nil, damaged(inFile.path, dir, inFile.error)
 	case err != nil:
 		return nil, nil, damaged(f.dir, dir, err)
