@@ -324,19 +324,13 @@ func retryUntilSuccess(ctx context.Context, do func() error) error {
 func (l *Load) SameState(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*readyTimeout)
 	defer cancel()
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-	for {
-		err := l.compareStates(ctx)
-		if err == nil {
+	var err error
+	for range loop.NowAndTicks(ctx, pollInterval) {
+		if err = l.compareStates(ctx); err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("the servers do not converge: %w", err)
-		case <-tick.C:
-		}
 	}
+	return fmt.Errorf("the servers do not converge: %w", err)
 }
 
 // watchStates periodically compares the servers' state hashes until the load is stopped.

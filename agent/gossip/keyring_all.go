@@ -226,7 +226,7 @@ func (m message) seal(key []byte, payload any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	box, err := newBox(key)
+	box, err := NewAEAD(key)
 	if err != nil {
 		return nil, err
 	}
@@ -236,7 +236,7 @@ func (m message) seal(key []byte, payload any) ([]byte, error) {
 
 // open decrypts a message that [message.seal] produced, and decodes its contents into payload.
 func (m message) open(key []byte, payload any) error {
-	box, err := newBox(key)
+	box, err := NewAEAD(key)
 	if err != nil {
 		return err
 	}
@@ -249,7 +249,8 @@ func (m message) open(key []byte, payload any) error {
 	return json.Unmarshal(text, payload)
 }
 
-func newBox(key []byte) (cipher.AEAD, error) {
+// NewAEAD returns the cipher for a gossip key: AES-GCM with random nonces.
+func NewAEAD(key []byte) (cipher.AEAD, error) {
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, err

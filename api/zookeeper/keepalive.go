@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/sys/tcpreset"
 )
 
@@ -50,9 +51,7 @@ func (c *conn) guardSession() {
 				c.close(errSilent)
 			}
 		}
-		select {
-		case <-time.After(wait):
-		case <-c.ctx.Done():
+		if !backoff.Sleep(c.ctx, wait) {
 			return
 		}
 	}

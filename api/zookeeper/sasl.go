@@ -7,9 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 	"github.com/muster-sd/muster/kv/znode/digestmd5"
@@ -48,10 +48,7 @@ func (c *conn) sasl(r *jute.Request) error {
 	}
 	if err != nil {
 		c.auditLogin("sasl", err)
-		select {
-		case <-time.After(saslFailureDelay):
-		case <-c.ctx.Done():
-		}
+		backoff.Sleep(c.ctx, saslFailureDelay)
 		c.beginReply(r.Header, nil)
 		// Include a null SASL token, because the Java client reads one before it looks at the
 		// error.

@@ -65,10 +65,8 @@ func (i *Issuer) CreateCA(ctx context.Context, apply func(ctx context.Context, c
 			logged = err.Error()
 			i.Logger.Warn("Cannot create the auto_encrypt CA, will retry", "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, firstRetry) {
 			return
-		case <-time.After(firstRetry):
 		}
 	}
 }

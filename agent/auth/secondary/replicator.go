@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/incident"
 	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -118,10 +119,8 @@ func (r *Replicator) watch(ctx context.Context, changed chan<- struct{}) {
 			o.Index, pause = 0, retryInterval // start over: the primary may return with lower indexes
 		}
 		loop.Wake(changed)
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/auth/secondary"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // Settings reads the agent's configuration, as of the last reload.
@@ -142,10 +143,8 @@ func (d *Deps) installTokens(ctx context.Context) {
 			d.Logger.Warn("cannot initialize ACLs, will retry", "error", err)
 			logged = text
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, installRetry) {
 			return
-		case <-time.After(installRetry):
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/replica/deadline"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv/etcd"
 )
@@ -95,10 +96,7 @@ func (d *Deps) trimEtcd(ctx context.Context) error {
 	if !pending() {
 		return nil
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(etcdTrimDelay):
-	}
+	backoff.Sleep(ctx, etcdTrimDelay)
 	for ctx.Err() == nil && pending() {
 		if err := d.Apply(ctx, &etcd.Trim{Floor: floor}); err != nil {
 			return err

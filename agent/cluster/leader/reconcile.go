@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/text/lettercase"
 )
 
@@ -47,10 +48,7 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 		timer := time.NewTimer(wait)
 		// Pause in proportion to the pool's size. A large pool changes constantly, and each step
 		// visits every member, so the steps would otherwise run back to back.
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Duration(len(d.Pool.Members())/reconcileChunk) * pausePerChunk):
-		}
+		backoff.Sleep(ctx, time.Duration(len(d.Pool.Members())/reconcileChunk)*pausePerChunk)
 		select {
 		case <-ctx.Done():
 			timer.Stop()

@@ -2,8 +2,6 @@ package wan
 
 import (
 	"context"
-	"crypto/aes"
-	"crypto/cipher"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -159,7 +157,7 @@ func (f *Federation) ServeKeyring(ctx context.Context, call *rpc.QueryRequest, b
 const sealContext = "muster keyring rpc"
 
 func seal[T keyRequest | []keyHolder](key []byte, value T) ([]byte, error) {
-	aead, err := newAEAD(key)
+	aead, err := gossip.NewAEAD(key)
 	if err != nil {
 		return nil, err
 	}
@@ -168,7 +166,7 @@ func seal[T keyRequest | []keyHolder](key []byte, value T) ([]byte, error) {
 }
 
 func unseal[T keyRequest | []keyHolder](key, sealed []byte) (value T, err error) {
-	aead, err := newAEAD(key)
+	aead, err := gossip.NewAEAD(key)
 	if err != nil {
 		return value, err
 	}
@@ -177,12 +175,4 @@ func unseal[T keyRequest | []keyHolder](key, sealed []byte) (value T, err error)
 		err = json.Unmarshal(text, &value)
 	}
 	return value, err
-}
-
-func newAEAD(key []byte) (cipher.AEAD, error) {
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		return nil, err
-	}
-	return cipher.NewGCMWithRandomNonce(block)
 }

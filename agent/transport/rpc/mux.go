@@ -204,10 +204,8 @@ func (m *Mux) accept(ctx context.Context, handshakes *sync.WaitGroup) error {
 			return fmt.Errorf("the server port was closed: %w", err)
 		default:
 			m.cfg.Logger.Error("cannot accept a connection", "error", err, "retry_in", pause)
-			select {
-			case <-ctx.Done():
+			if !backoff.Sleep(ctx, pause) {
 				return nil
-			case <-time.After(pause):
 			}
 			pause = backoff.Next(pause, acceptRetryMax)
 		}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/mem"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // This file detects unresponsive servers. A stopped process or a hung machine keeps its connections
@@ -57,18 +59,11 @@ func (c *countingConn) Read(b []byte) (int, error) {
 // agent that was itself paused does not mistake the server for dead.
 func (c *Client) monitor(to string, conn *clientConn) {
 	interval := silenceCheckInterval * time.Duration(c.TimeoutFactor())
-	look := time.NewTicker(interval)
-	defer look.Stop()
 	heard, since := conn.raw.reads.Load(), time.Now()
 	pinged := false
 	var unanswered, stuck, behind int
 	inTransit := 0 // the checks that remain of the ping's round trip
-	for {
-		select {
-		case <-look.C:
-		case <-c.ctx.Done():
-			return
-		}
+	for range loop.Ticks(c.ctx, interval) {
 		if now := conn.raw.reads.Load(); now != heard {
 			heard, since, pinged, unanswered, stuck, behind = now, time.Now(), false, 0, 0, 0
 			if c.endMonitor(conn) {
