@@ -65,9 +65,9 @@ func (n *nodeTimers) finding(c *shared.Check, since time.Time) check.Finding {
 }
 
 // noteReport records the time and status of an application's update of a TTL check, for
-// [Member.Recheck]. The check's TTL timer cannot provide that time, because an
-// election or a registration also restarts the timer. The record is kept only in the leader's
-// memory, so an election loses it.
+// [Member.Recheck]. The check's TTL timer cannot provide that time, because an election or a
+// registration also restarts the timer. The record is kept only in the leader's memory, so an
+// election loses it.
 func (t *Timers) noteReport(c *shared.Check, status health.Status) {
 	if n := t.of(c.Node); n != nil {
 		n.reports.Store(keyOf(c), ttlReport{time.Now(), status})
