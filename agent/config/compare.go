@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/internal/autojoin"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // Report describes the effect of a configuration reload. Applied lists the changed keys that the
@@ -236,11 +237,7 @@ func firstNames(all []string) string {
 	for _, name := range all[:min(len(all), MaxShown)] {
 		shown = append(shown, shorten(name))
 	}
-	text := strings.Join(shown, ", ")
-	if more := len(all) - len(shown); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
+	return wording.ListOf(shown, len(all), MaxShown)
 }
 
 // same reports whether two settings have the same value. Their source positions are ignored.

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/muster-sd/muster/internal/autojoin"
 	"github.com/muster-sd/muster/internal/text/charset"
 	"github.com/muster-sd/muster/internal/text/syntax"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // Pos is a position in a configuration source. Lines and columns start at 1, and columns count
@@ -253,13 +253,7 @@ func syntaxMessage(err *syntax.Error, text []byte) string {
 }
 
 // shorten truncates a value for an error message.
-func shorten(text string) string {
-	const most = 40
-	if utf8.RuneCountInString(text) <= most {
-		return text
-	}
-	return string([]rune(text)[:most]) + "…"
-}
+func shorten(text string) string { return wording.Shorten(text, 40, "…") }
 
 // positionError is an error at a position in a configuration source.
 type positionError struct {

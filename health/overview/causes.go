@@ -2,12 +2,12 @@ package overview
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // class is the kind and severity of a cause or a change.
@@ -354,11 +354,11 @@ func (c *cause) finish() Cause {
 		out.Text += ", in a crash loop"
 	case c.failing > 0:
 		check := checkPhrase(truncate(cmp.Or(c.failed.Name, c.failed.ID)), c.failing > 1)
-		subject := fmt.Sprint(c.failing, plural(c.failing, " instance ", " instances "))
+		subject := wording.Count(c.failing, "instance", "instances") + " "
 		if c.Service != "" && c.failing == c.Instances {
 			subject = ""
 		}
-		out.Text += ", and " + subject + plural(c.failing, "also fails ", "also fail ") + check
+		out.Text += ", and " + subject + wording.Plural(c.failing, "also fails ", "also fail ") + check
 	}
 	return out
 }

@@ -2,8 +2,8 @@ package overview
 
 import (
 	"fmt"
-	"strings"
-	"unicode/utf8"
+
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // describe returns the value for c.Text. The other fields of c must already be set. mixed says
@@ -11,13 +11,13 @@ import (
 // and otherwise empty.
 func (c *Cause) describe(mixed bool, unknownStatus string) string {
 	subject, n := c.subject()
-	is, check := plural(n, "is", "are"), checkPhrase(c.Check, mixed)
+	is, check := wording.Plural(n, "is", "are"), checkPhrase(c.Check, mixed)
 	var text string
 	switch {
 	case unknownStatus != "":
-		text = fmt.Sprintf(`%s the unknown status "%s" from %s`, plural(n, "has", "have"), unknownStatus, check)
+		text = fmt.Sprintf(`%s the unknown status "%s" from %s`, wording.Plural(n, "has", "have"), unknownStatus, check)
 	case c.Severity == Warning:
-		text = plural(n, "has a warning", "have warnings") + " from " + check
+		text = wording.Plural(n, "has a warning", "have warnings") + " from " + check
 	case c.Kind == NodeFailed:
 		text = is + " down"
 	case c.Kind == NodeMaintenance || c.Kind == Maintenance:
@@ -25,14 +25,14 @@ func (c *Cause) describe(mixed bool, unknownStatus string) string {
 	case c.Kind == NodeDrain || c.Kind == Drain:
 		text = is + " drained"
 	case c.Kind == Policy:
-		text = plural(n, "has", "have") + " weight 0 in the traffic policy"
+		text = wording.Plural(n, "has", "have") + " weight 0 in the traffic policy"
 	case c.Kind == starting:
 		text = is + " starting"
 	default:
-		text = plural(n, "fails ", "fail ") + check
+		text = wording.Plural(n, "fails ", "fail ") + check
 	}
 	if c.Service == "" && n > 1 {
-		text += " (" + strings.Join(first(c.Nodes, maxNamesInText), ", ") + more(n-maxNamesInText) + ")"
+		text += " (" + wording.ListOf(c.Nodes, n, maxNamesInText) + ")"
 	}
 	return subject + " " + text
 }
@@ -46,8 +46,8 @@ func (c *Cause) subject() (string, int) {
 	case c.Service == "":
 		return fmt.Sprintf("%d nodes", c.NodeCount), c.NodeCount
 	}
-	text := fmt.Sprint(c.Instances, plural(c.Instances, " instance", " instances"))
-	switch canaries := fmt.Sprint(c.Canaries, plural(c.Canaries, " canary", " canaries")); {
+	text := wording.Count(c.Instances, "instance", "instances")
+	switch canaries := wording.Count(c.Canaries, "canary", "canaries"); {
 	case c.Canaries == c.Instances:
 		text = canaries
 	case c.Canaries > 0:
@@ -74,9 +74,9 @@ func (c *change) describe() string {
 	default:
 		subject = fmt.Sprintf("%d instances", n)
 	}
-	text := subject + " " + e.predicate(plural(n, "was", "were"), checkPhrase(truncate(e.check), c.mixed))
+	text := subject + " " + e.predicate(wording.Plural(n, "was", "were"), checkPhrase(truncate(e.check), c.mixed))
 	if c.events > n && !c.mixed {
-		text += fmt.Sprintf(" (%d times%s)", c.events, plural(n, "", " in all"))
+		text += fmt.Sprintf(" (%d times%s)", c.events, wording.Plural(n, "", " in all"))
 	}
 	return text
 }
@@ -121,20 +121,6 @@ func checkPhrase(name string, mixed bool) string {
 	return `check "` + name + `"`
 }
 
-func plural(n int, one, many string) string {
-	if n == 1 {
-		return one
-	}
-	return many
-}
-
-func more(n int) string {
-	if n <= 0 {
-		return ""
-	}
-	return fmt.Sprintf(" and %d more", n)
-}
-
 // truncate truncates a string to at most maxText bytes, including a trailing "...". It does not
 // split a UTF-8 character.
 func truncate(s string) string {
@@ -142,9 +128,5 @@ func truncate(s string) string {
 		return s
 	}
 	const ellipsis = "..."
-	end := maxText - len(ellipsis)
-	for end > 0 && !utf8.RuneStart(s[end]) {
-		end--
-	}
-	return s[:end] + ellipsis
+	return wording.ShortenBytes(s, maxText-len(ellipsis), ellipsis)
 }

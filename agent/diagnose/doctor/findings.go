@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // The names of the doctor's checks, which appear in the Check field of findings and notes. They
@@ -284,9 +285,5 @@ func shorten(text string) string {
 // nameList formats the distinct names as a sorted, comma-separated list. After maxNames names, it
 // only counts the rest, as in "and 3 more".
 func nameList(names []string) string {
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	if len(names) > maxNames {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
-	}
-	return strings.Join(names, ", ")
+	return wording.List(slices.Compact(slices.Sorted(slices.Values(names))), maxNames)
 }

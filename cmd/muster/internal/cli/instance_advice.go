@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // WithInstanceAdvice explains the agent's 404 error for an unknown service instance ID. The usual
@@ -29,7 +30,7 @@ func WithInstanceAdvice(err error, client *api.Client, id string) error {
 	own, elsewhere, named := findInstances(client, id)
 	var lines []string
 	if len(own) > 0 {
-		lines = append(lines, fmt.Sprintf("%q is the name of a service. This agent has its %s %s.", id, plural(len(own), "instance"), listSome(own)))
+		lines = append(lines, fmt.Sprintf("%q is the name of a service. This agent has its %s %s.", id, wording.Plural(len(own), "instance", "instances"), wording.List(own, maxAdvisedInstances)))
 	}
 	// Also name the other nodes that have an instance with this ID. The user may have meant one of
 	// those, even if this agent has a service of that name.
@@ -38,7 +39,7 @@ func WithInstanceAdvice(err error, client *api.Client, id string) error {
 		for _, e := range group {
 			nodes = append(nodes, strconv.Quote(e.Node.Node))
 		}
-		lines = append(lines, fmt.Sprintf("%q is registered on the %s %s%s.", id, plural(len(nodes), "node"), listSome(nodes), nodeAdvice(group[0], len(group))))
+		lines = append(lines, fmt.Sprintf("%q is registered on the %s %s%s.", id, wording.Plural(len(nodes), "node", "nodes"), wording.List(nodes, maxAdvisedInstances), nodeAdvice(group[0], len(group))))
 	}
 	if len(lines) == 0 {
 		for _, group := range groupByAdvice(named) {
@@ -110,7 +111,7 @@ func describeInstances(group []*api.ServiceEntry) string {
 	for _, e := range group {
 		instances = append(instances, fmt.Sprintf("%q (node %q)", e.Service.ID, e.Node.Node))
 	}
-	return fmt.Sprintf("Its instances %s are on other nodes%s.", listSome(instances), nodeAdvice(group[0], len(group)))
+	return fmt.Sprintf("Its instances %s are on other nodes%s.", wording.List(instances, maxAdvisedInstances), nodeAdvice(group[0], len(group)))
 }
 
 // nodeAdvice returns a clause that tells the user where the instance e can be changed. The caller
@@ -131,19 +132,4 @@ func nodeAdvice(e *api.ServiceEntry, count int) string {
 		return pick(", which belongs to a bridge", ", which belong to bridges") + ": change the instance at its source"
 	}
 	return pick(", which has", ", which have") + " no agent: use PUT /v1/catalog/deregister or /v1/catalog/register"
-}
-
-// listSome joins the first few names, and gives the number of the others.
-func listSome(names []string) string {
-	if more := len(names) - maxAdvisedInstances; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxAdvisedInstances], ", "), more)
-	}
-	return strings.Join(names, ", ")
-}
-
-func plural(count int, noun string) string {
-	if count == 1 {
-		return noun
-	}
-	return noun + "s"
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/internal/text/shell"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 const (
@@ -104,7 +105,7 @@ func (p *consumerPrinter) agents(heading string, list []client.UnknownConsumers,
 		omitted, p.summarized = omitted+len(group), true
 	}
 	if omitted > 0 {
-		fmt.Fprintf(p.out, "%s: clients of %s.\n", heading, counted(omitted, "more agent", "more agents"))
+		fmt.Fprintf(p.out, "%s: clients of %s.\n", heading, wording.Count(omitted, "more agent", "more agents"))
 	}
 }
 

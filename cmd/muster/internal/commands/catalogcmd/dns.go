@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/internal/text/shell"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 func dnsCommand() *cli.Command {
@@ -142,7 +143,7 @@ func (a *dnsResponse) print(w io.Writer) error {
 	line := func(format string, args ...any) { fmt.Fprintf(out, format+"\n", args...) }
 	switch {
 	case len(a.Answers) > 0:
-		line("%s %s: %s from agent %s over TCP.", cli.Printable(a.Name), cli.Printable(a.Type), records(len(a.Answers)), cli.Printable(a.Agent))
+		line("%s %s: %s from agent %s over TCP.", cli.Printable(a.Name), cli.Printable(a.Type), wording.Count(len(a.Answers), "record", "records"), cli.Printable(a.Agent))
 	case a.Hidden != "":
 		line("%s %s: no answer is visible to your token.", cli.Printable(a.Name), cli.Printable(a.Type))
 	case a.Code == "":
@@ -182,7 +183,7 @@ func (a *dnsResponse) print(w io.Writer) error {
 		if r.Client == "TCP" {
 			again = "as on any transport"
 		}
-		line("Truncated: clients using %s receive %s, %s: the limit is %s.", cli.Printable(r.Client), records(r.Answers), again, cli.Printable(r.Limit))
+		line("Truncated: clients using %s receive %s, %s: the limit is %s.", cli.Printable(r.Client), wording.Count(r.Answers, "record", "records"), again, cli.Printable(r.Limit))
 	}
 	return out.Flush()
 }
@@ -229,11 +230,4 @@ func (a *dnsResponse) ttl() string {
 		return "the " + cli.Printable(a.TTLFrom) + " setting controls negative caching"
 	}
 	return fmt.Sprintf("%s, from %s", time.Duration(a.Answers[0].TTL)*time.Second, cli.Printable(a.TTLFrom))
-}
-
-func records(n int) string {
-	if n == 1 {
-		return "1 record"
-	}
-	return fmt.Sprintf("%d records", n)
 }

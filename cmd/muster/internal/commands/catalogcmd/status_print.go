@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 const (
@@ -73,23 +74,23 @@ func (r statusReport) omitted(n int, one, many string) {
 	switch {
 	case n <= 0:
 	case r.all:
-		r.line("... and %s.", counted(n, one, many))
+		r.line("... and %s.", wording.Count(n, one, many))
 	default:
-		r.line("... and %s; use -all.", counted(n, one, many))
+		r.line("... and %s; use -all.", wording.Count(n, one, many))
 	}
 }
 
 func (r statusReport) agents() {
 	var counts []string
 	if s := r.Servers; s.Total > 0 {
-		counts = append(counts, fmt.Sprintf("%d of %s", s.Alive, counted(s.Total, "server", "servers")))
+		counts = append(counts, fmt.Sprintf("%d of %s", s.Alive, wording.Count(s.Total, "server", "servers")))
 	}
 	if c := r.Clients; c.Total > 0 {
-		counts = append(counts, fmt.Sprintf("%d of %s", c.Alive, counted(c.Total, "client agent", "client agents")))
+		counts = append(counts, fmt.Sprintf("%d of %s", c.Alive, wording.Count(c.Total, "client agent", "client agents")))
 	}
 	switch failed := failedAgents(r.Overview); {
 	case failed > 0:
-		r.line("%s: %s alive. Down: %s.", r.Datacenter, strings.Join(counts, " and "), someOf(slices.Concat(r.Servers.Failed, r.Clients.Failed), failed))
+		r.line("%s: %s alive. Down: %s.", r.Datacenter, strings.Join(counts, " and "), wording.ListOf(slices.Concat(r.Servers.Failed, r.Clients.Failed), failed, statusNames))
 	case len(counts) > 0:
 		r.line("%s: %s alive.", r.Datacenter, strings.Join(counts, " and "))
 	}
@@ -97,13 +98,13 @@ func (r statusReport) agents() {
 		r.line("There is no leader. Instances are shown as they were %s ago. Run \"muster doctor\".", formatDuration(time.Duration(r.LastContactSeconds)*time.Second))
 	}
 	if r.Held > 0 {
-		r.line("The servers have lost data. This agent holds %s that the counts omit. Run \"muster doctor\".", counted(r.Held, "instance", "instances"))
+		r.line("The servers have lost data. This agent holds %s that the counts omit. Run \"muster doctor\".", wording.Count(r.Held, "instance", "instances"))
 	}
 }
 
 func (r statusReport) totals() {
 	t := r.Totals
-	r.line("%s, %d of %s available.", counted(t.Services, "service", "services"), t.Available, counted(t.Instances, "instance", "instances"))
+	r.line("%s, %d of %s available.", wording.Count(t.Services, "service", "services"), t.Available, wording.Count(t.Instances, "instance", "instances"))
 }
 
 func (r statusReport) causes() {
@@ -113,7 +114,7 @@ func (r statusReport) causes() {
 	}
 	rows := [][]string{{"Service", "Available", "For", "Cause"}}
 	for _, c := range shown {
-		row := []string{counted(c.ServiceCount, "service", "services"), "", r.duration(c), c.Text}
+		row := []string{wording.Count(c.ServiceCount, "service", "services"), "", r.duration(c), c.Text}
 		details := []string{excerpt(c.Output, statusOutputWidth)}
 		if c.ServiceCount == 1 && len(c.Services) == 1 {
 			s := c.Services[0]
@@ -123,7 +124,7 @@ func (r statusReport) causes() {
 			for _, s := range c.Services {
 				services = append(services, excerpt(s.Name, statusNameWidth)+" "+availability(s.Available, s.Total, s.FailOpen))
 			}
-			details = append(details, someOf(services, c.ServiceCount))
+			details = append(details, wording.ListOf(services, c.ServiceCount, statusNames))
 		}
 		rows = append(rows, row)
 		for _, detail := range details {
@@ -185,7 +186,7 @@ func (r statusReport) canaries() {
 	}
 	if len(names) > 0 {
 		r.line("")
-		r.line("Canaries: %s.", someOf(names, len(names)))
+		r.line("Canaries: %s.", wording.List(names, statusNames))
 	}
 }
 
@@ -206,27 +207,8 @@ func availability(available, total int, failOpen bool) string {
 	return fmt.Sprintf("%d of %d", available, total)
 }
 
-func counted(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
-}
-
-// someOf joins up to statusNames names, and appends how many of total were left out.
-func someOf(names []string, total int) string {
-	names = names[:min(len(names), statusNames)]
-	if total > len(names) {
-		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), total-len(names))
-	}
-	return strings.Join(names, ", ")
-}
-
 // excerpt collapses text into a single line, and truncates it after width characters.
 func excerpt(text string, width int) string {
-	runes := []rune(strings.Join(strings.Fields(text), " "))
-	if len(runes) > width {
-		return string(runes[:width]) + "..."
-	}
-	return string(runes)
+	text = string([]rune(text)) // replaces invalid UTF-8
+	return wording.Shorten(strings.Join(strings.Fields(text), " "), width, "...")
 }

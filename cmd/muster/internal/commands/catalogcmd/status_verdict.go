@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/health/verdict"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 func (r statusReport) absentDrains() {
@@ -30,7 +31,7 @@ func (r statusReport) list(title string, names []string) {
 	case r.all:
 		r.line("%s: %s.", title, strings.Join(names, ", "))
 	default:
-		r.line("%s: %s.", title, someOf(names, len(names)))
+		r.line("%s: %s.", title, wording.List(names, statusNames))
 	}
 }
 
@@ -58,7 +59,7 @@ func (r statusReport) printVerdict(v *verdict.Result, e examination) {
 		more = append(more, "the remedies")
 	}
 	if v.Accepted > 0 {
-		more = append(more, counted(v.Accepted, "warning that may be intended", "warnings that may be intended"))
+		more = append(more, wording.Count(v.Accepted, "warning that may be intended", "warnings that may be intended"))
 	}
 	if more != nil {
 		text += ` "muster doctor" lists ` + strings.Join(more, " and ") + "."
@@ -70,7 +71,7 @@ func (r statusReport) tolerance(servers int) {
 	if servers == 0 {
 		r.line("Failure tolerance: 0. If another server fails, the cluster loses quorum and rejects writes.")
 	} else {
-		r.line("Failure tolerance: the cluster can lose %s and keep quorum.", counted(servers, "more server", "more servers"))
+		r.line("Failure tolerance: the cluster can lose %s and keep quorum.", wording.Count(servers, "more server", "more servers"))
 	}
 }
 
@@ -79,10 +80,10 @@ func (r statusReport) faults(faults []verdict.Entry) {
 	for _, c := range shown {
 		text := excerpt(c.Text, statusFaultWidth)
 		if len(c.Nodes) > 1 || (len(c.Nodes) == 1 && !strings.Contains(text, c.Nodes[0])) {
-			text += " Hosts: " + someOf(c.Nodes, len(c.Nodes)) + "."
+			text += " Hosts: " + wording.List(c.Nodes, statusNames) + "."
 		}
 		if len(c.Services) > 1 || (len(c.Services) == 1 && !strings.Contains(text, c.Services[0])) {
-			text += " Services: " + someOf(c.Services, len(c.Services)) + "."
+			text += " Services: " + wording.List(c.Services, statusNames) + "."
 		}
 		r.line("%s: %s", strings.ToUpper(string(c.Level)), text)
 	}

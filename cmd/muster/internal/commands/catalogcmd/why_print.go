@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/internal/text/shell"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 const (
@@ -83,7 +84,7 @@ func (r *whyReport) print(w io.Writer) error {
 		r.field("Action", "%s.", cli.Printable(in.Fix))
 	}
 	if more := len(r.response.LocalOnly) - len(localOnly); more > 0 {
-		r.line("\n%s not in the catalog.", counted(more, "more instance is", "more instances are"))
+		r.line("\n%s not in the catalog.", wording.Count(more, "more instance is", "more instances are"))
 		r.summarized = true
 	}
 	r.blocks(slices.DeleteFunc(slices.Clone(r.registered), func(in *client.Instance) bool { return in.DNS.Configured.Answered }), "unavailable")
@@ -538,9 +539,5 @@ func hostPort(address string, port int) string {
 
 // shortened truncates and escapes text.
 func shortened(text string) string {
-	runes := []rune(text)
-	if len(runes) > shownOutput {
-		return cli.Printable(string(runes[:shownOutput])) + " ..."
-	}
-	return cli.Printable(text)
+	return cli.Printable(wording.Shorten(text, shownOutput, " ..."))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 const (
@@ -48,7 +49,7 @@ func (r *whyReport) blocks(instances []*client.Instance, state string) {
 // others writes one line that counts and names instances that are not described in full.
 func (r *whyReport) others(instances []*client.Instance, state string) {
 	if len(instances) > 0 {
-		r.line("\n%s %s: %s.", counted(len(instances), "more instance is", "more instances are"), state, instanceNames(instances))
+		r.line("\n%s %s: %s.", wording.Count(len(instances), "more instance is", "more instances are"), state, instanceNames(instances))
 		r.summarized = true
 	}
 }
@@ -143,10 +144,7 @@ func (r *whyReport) render(write func()) string {
 
 // firstNames joins up to shownNames names, and appends the number of the remaining names.
 func firstNames(names []string) string {
-	if len(names) <= shownNames {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:shownNames], ", "), len(names)-shownNames)
+	return wording.List(names, shownNames)
 }
 
 func omittedByDNS(in *client.Instance) bool { return in.DNS.Omitted }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // Exit codes of the doctor command, which follow the convention of monitoring plugins.
@@ -149,10 +150,10 @@ func printCause(out io.Writer, c client.FindingGroup) {
 		line("- ", text)
 	}
 	if len(c.Nodes) > 1 || (len(c.Nodes) == 1 && !strings.Contains(c.Summary, c.Nodes[0])) {
-		line("Hosts: ", someNames(c.Nodes))
+		line("Hosts: ", wording.List(c.Nodes, doctorNames))
 	}
 	if len(c.Services) > 1 || (len(c.Services) == 1 && !strings.Contains(c.Summary, c.Services[0])) {
-		line("Services: ", someNames(c.Services))
+		line("Services: ", wording.List(c.Services, doctorNames))
 	}
 	line("", c.Fix)
 	if c.RunOn != "" {
@@ -163,12 +164,4 @@ func printCause(out io.Writer, c client.FindingGroup) {
 		line("Kind: ", c.Kind)
 	}
 	fmt.Fprintln(out)
-}
-
-// someNames joins up to doctorNames names, and appends the number of the remaining names.
-func someNames(names []string) string {
-	if len(names) > doctorNames {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:doctorNames], ", "), len(names)-doctorNames)
-	}
-	return strings.Join(names, ", ")
 }
