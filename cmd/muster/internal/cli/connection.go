@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"strconv"
 	"strings"
@@ -199,27 +198,6 @@ func (c *Connection) Config() (*api.Config, error) {
 		resolved.base.(*http.Transport).DialContext = resolved.failover.dial
 	}
 	return config, nil
-}
-
-// NewRequest builds a request to the agent, for endpoints or key names that the client library does
-// not support. path must already be escaped.
-func (c *Connection) NewRequest(ctx context.Context, config *api.Config, method, path string, parameters url.Values, body io.Reader) (*http.Request, error) {
-	if c.Datacenter != "" {
-		parameters.Set("dc", string(c.Datacenter))
-	}
-	target := baseURL(config) + path
-	if len(parameters) > 0 {
-		target += "?" + parameters.Encode()
-	}
-	request, err := http.NewRequestWithContext(ctx, method, target, body)
-	if err != nil {
-		return nil, c.AddressError(err)
-	}
-	request.Header.Set("X-Consul-Token", config.Token)
-	if config.HttpAuth != nil {
-		request.SetBasicAuth(config.HttpAuth.Username, config.HttpAuth.Password)
-	}
-	return request, nil
 }
 
 // stayOnPath is the redirect policy of the HTTP client. It rejects a redirect to another path,

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 
 	"github.com/hashicorp/consul/api"
 )
@@ -81,14 +80,11 @@ func (s *KVClient) Do(method, key string, parameters url.Values, body []byte, re
 	if method == http.MethodGet && bool(s.connection.Stale) {
 		parameters.Set("stale", "")
 	}
-	request, err := s.connection.NewRequest(context.Background(), s.config, method, "/v1/kv/"+EscapePath(key), parameters, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
+	request := Request{Method: method, Path: "/v1/kv/" + EscapePath(key), Query: parameters, Body: bytes.NewReader(body)}
 	if method == http.MethodPut {
-		request.Header.Set("Content-Type", "application/octet-stream")
+		request.Header = http.Header{"Content-Type": {"application/octet-stream"}}
 	}
-	response, err := s.config.HttpClient.Do(request)
+	response, err := s.connection.Send(context.Background(), s.config, request)
 	if err != nil {
 		return err
 	}
@@ -104,14 +100,11 @@ func (s *KVClient) Do(method, key string, parameters url.Values, body []byte, re
 		_, _ = io.Copy(io.Discard, response.Body)
 		return nil
 	}
-	text, err := ReadLimited(response.Body, maxErrorBody)
-	switch {
-	case err != nil:
-		return err
-	case response.StatusCode == http.StatusNotFound && method == http.MethodGet && len(text) == 0:
+	failure := StatusError(response.StatusCode, response.Body)
+	if method == http.MethodGet && failure.Code == http.StatusNotFound && failure.Body == "" {
 		return nil
 	}
-	return api.StatusError{Code: response.StatusCode, Body: strings.TrimSpace(string(text))}
+	return failure
 }
 
 // EscapePath escapes a key for use in a URL path.

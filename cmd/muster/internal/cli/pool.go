@@ -54,22 +54,5 @@ func (p *Pool) Close() { p.transport.CloseIdleConnections() }
 // Do sends a request and returns the response, whatever its status. For a blocking query, wait is
 // the query's wait time, which is added to the idle timeout. path must already be escaped.
 func (p *Pool) Do(ctx context.Context, method, path string, parameters url.Values, body []byte, wait time.Duration) (status int, response *Stream, err error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer func() {
-		if err != nil {
-			cancel(nil)
-		}
-	}()
-	request, err := p.connection.NewRequest(ctx, p.config, method, path, parameters, bytes.NewReader(body))
-	if err != nil {
-		return 0, nil, err
-	}
-	stream := &Stream{ctx: ctx, cancel: cancel, IdleTimeout: p.timeout + wait, received: &p.connection.Received}
-	defer stream.startIdleTimer()()
-	r, err := p.config.HttpClient.Do(request)
-	if err != nil {
-		return 0, nil, stream.withCancelCause(err)
-	}
-	stream.body, stream.Header = r.Body, r.Header
-	return r.StatusCode, stream, nil
+	return p.connection.openStream(ctx, p.config, Request{Method: method, Path: path, Query: parameters, Body: bytes.NewReader(body)}, p.timeout+wait)
 }

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -46,20 +45,30 @@ func (c *Connection) OpenSlow(ctx context.Context, path string, parameters url.V
 	if c.Stale {
 		parameters.Set("stale", "")
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	request, err := c.NewRequest(ctx, config, http.MethodGet, path, parameters, nil)
-	if err != nil {
-		cancel(nil)
-		return nil, err
-	}
-	stream := &Stream{ctx: ctx, cancel: cancel, IdleTimeout: config.HttpClient.Timeout + takes, received: &c.Received}
+	idleTimeout := config.HttpClient.Timeout + takes
 	config.HttpClient.Timeout = 0 // only the idle timeout applies
-	request.Close = true          // the client is used only once, so keep no idle connection
-	if err := stream.start(config.HttpClient, request); err != nil {
-		cancel(nil)
-		return nil, err
+	// The client is used only once, so keep no idle connection.
+	status, stream, err := c.openStream(ctx, config, Request{Method: http.MethodGet, Path: path, Query: parameters, closes: true}, idleTimeout)
+	if err != nil || status == http.StatusOK {
+		return stream, err
 	}
-	return stream, nil
+	defer stream.Close()
+	defer stream.startIdleTimer()()
+	return nil, StatusError(status, stream.body)
+}
+
+// openStream sends a request, and waits for the response header for at most idleTimeout.
+func (c *Connection) openStream(ctx context.Context, config *api.Config, r Request, idleTimeout time.Duration) (status int, _ *Stream, _ error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	s := &Stream{ctx: ctx, cancel: cancel, IdleTimeout: idleTimeout, received: &c.Received}
+	defer s.startIdleTimer()()
+	response, err := c.Send(ctx, config, r)
+	if err != nil {
+		defer cancel(nil)
+		return 0, nil, s.withCancelCause(err)
+	}
+	s.body, s.Header = response.Body, response.Header
+	return response.StatusCode, s, nil
 }
 
 // Stream is a streamed response body.
@@ -70,25 +79,6 @@ type Stream struct {
 	body        io.ReadCloser
 	received    *atomic.Int64 // byte count for progress reports
 	Header      http.Header
-}
-
-// start sends the request and waits for the response header.
-func (s *Stream) start(client *http.Client, request *http.Request) error {
-	defer s.startIdleTimer()()
-	response, err := client.Do(request)
-	if err != nil {
-		return s.withCancelCause(err)
-	}
-	if response.StatusCode == http.StatusOK {
-		s.body, s.Header = response.Body, response.Header
-		return nil
-	}
-	defer response.Body.Close()
-	text, err := ReadLimited(response.Body, maxErrorBody)
-	if err != nil {
-		text = []byte(s.withCancelCause(err).Error())
-	}
-	return api.StatusError{Code: response.StatusCode, Body: strings.TrimSpace(string(text))}
 }
 
 // Read implements [io.Reader].

@@ -1,8 +1,6 @@
 package aclcmd
 
 import (
-	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"net/url"
@@ -96,20 +94,8 @@ func (r *explainRunner) fetch(args []string) (*explanation, error) {
 		}
 		query.Set("accessor", accessor)
 	}
-	body, err := r.connection.Open(context.Background(), "/v1/acl/explain", query)
-	if err != nil {
-		return nil, err
-	}
-	defer body.Close()
-	text, err := cli.ReadLimited(body, cli.MaxData)
-	if err != nil {
-		return nil, err
-	}
-	var response explanation
-	if err := json.Unmarshal(text, &response); err != nil {
-		return nil, fmt.Errorf("cannot decode the response: %w", err)
-	}
-	return &response, nil
+	response := new(explanation)
+	return response, r.connection.GetJSON("/v1/acl/explain", query, response)
 }
 
 func (e *explanation) print(s *printer) {

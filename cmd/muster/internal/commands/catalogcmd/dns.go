@@ -2,8 +2,6 @@ package catalogcmd
 
 import (
 	"bufio"
-	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
@@ -121,20 +119,8 @@ func (r *dnsRunner) suggestion(a *dnsResponse) string {
 // fetch requests the agent's explanation of a DNS name. It sends the request itself, because the
 // client library does not support this endpoint.
 func (r *dnsRunner) fetch(name string, query url.Values) (*dnsResponse, error) {
-	body, err := r.connection.Open(context.Background(), "/v1/agent/why/dns/"+url.PathEscape(name), query)
-	if err != nil {
-		return nil, err
-	}
-	defer body.Close()
-	text, err := cli.ReadLimited(body, cli.MaxData)
-	if err != nil {
-		return nil, err
-	}
 	response := new(dnsResponse)
-	if err := json.Unmarshal(text, response); err != nil {
-		return nil, fmt.Errorf("cannot decode the response: %w", err)
-	}
-	return response, nil
+	return response, r.connection.GetJSON("/v1/agent/why/dns/"+url.PathEscape(name), query, response)
 }
 
 // print writes the summary, records, excluded instances, TTL and truncation.

@@ -1,8 +1,6 @@
 package clustercmd
 
 import (
-	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
@@ -81,7 +79,6 @@ func (r *usageRunner) read() (map[string]api.ServiceUsage, error) {
 	if err != nil {
 		return nil, err
 	}
-	var usage api.Usage
 	if !r.everywhere {
 		found, _, err := client.Operator().Usage(r.connection.QueryOptions())
 		if err != nil {
@@ -89,19 +86,9 @@ func (r *usageRunner) read() (map[string]api.ServiceUsage, error) {
 		}
 		return found.Usage, nil
 	}
-	body, err := r.connection.Open(context.Background(), "/v1/operator/usage", url.Values{"global": {""}})
-	if err != nil {
-		return nil, err
-	}
-	defer body.Close()
-	text, err := cli.ReadLimited(body, cli.MaxData)
-	if err != nil {
-		return nil, err
-	}
-	if err := json.Unmarshal(text, &usage); err != nil {
-		return nil, fmt.Errorf("cannot decode the response: %w", err)
-	}
-	return usage.Usage, nil
+	var usage api.Usage
+	err = r.connection.GetJSON("/v1/operator/usage", url.Values{"global": {""}}, &usage)
+	return usage.Usage, err
 }
 
 func (r *usageRunner) printBillable(w io.Writer, usage map[string]api.ServiceUsage) {

@@ -161,11 +161,8 @@ func (r *execRunner) purgeHistory(root string) {
 	if err != nil {
 		return
 	}
-	request, err := r.connection.NewRequest(ctx, config, http.MethodDelete, "/v1/kv/"+cli.EscapePath(root), url.Values{"recurse": {""}, "purge": {""}}, nil)
-	if err != nil {
-		return
-	}
-	if response, err := config.HttpClient.Do(request); err == nil {
+	purge := cli.Request{Method: http.MethodDelete, Path: "/v1/kv/" + cli.EscapePath(root), Query: url.Values{"recurse": {""}, "purge": {""}}}
+	if response, err := r.connection.Send(ctx, config, purge); err == nil {
 		response.Body.Close()
 	}
 }

@@ -212,16 +212,13 @@ func watchGetter(c *cli.Connection, program func(url.Values) string) (watch.Get,
 	config.HttpClient.Timeout = 0 // each request's context has its own deadline
 	var replaced atomic.Pointer[string]
 	return func(ctx context.Context, path string, parameters url.Values, _ string) (*http.Response, error) {
-		request, err := c.NewRequest(ctx, config, http.MethodGet, path, parameters, nil)
-		if err != nil {
-			return nil, err
-		}
-		request.Header.Set("User-Agent", program(parameters))
+		header := http.Header{"User-Agent": {program(parameters)}}
 		if token := replaced.Load(); token != nil {
-			request.Header.Set("X-Consul-Token", *token)
+			header.Set("X-Consul-Token", *token)
 		}
-		response, err := config.HttpClient.Do(request)
-		if fault, ok := errors.AsType[*url.Error](err); ok {
+		response, err := c.Send(ctx, config, cli.Request{Method: http.MethodGet, Path: path, Query: parameters, Header: header})
+		// The error for an invalid address wraps a url.Error too, and must stay whole.
+		if fault, ok := err.(*url.Error); ok {
 			return nil, fault.Err // omit the URL, which differs for each request
 		}
 		if err == nil && response.StatusCode == http.StatusForbidden {

@@ -48,11 +48,7 @@ func (r *restoreRunner) preview(streams cli.Streams, config *api.Config, path st
 func (r *restoreRunner) requestDryRun(ctx context.Context, config *api.Config, archive io.Reader) error {
 	query := url.Values{}
 	r.transport.addOptions(query)
-	request, err := r.connection.NewRequest(ctx, config, http.MethodPut, "/v1/snapshot/dry-run", query, archive)
-	if err != nil {
-		return err
-	}
-	response, err := config.HttpClient.Do(request)
+	response, err := r.connection.Send(ctx, config, cli.Request{Method: http.MethodPut, Path: "/v1/snapshot/dry-run", Query: query, Body: archive})
 	if err != nil {
 		return err
 	}
@@ -62,7 +58,7 @@ func (r *restoreRunner) requestDryRun(ctx context.Context, config *api.Config, a
 	case response.StatusCode == http.StatusNotFound:
 		return errors.New("-dry-run requires an agent that runs Muster")
 	case response.StatusCode != http.StatusOK:
-		return api.StatusError{Code: response.StatusCode, Body: string(bytes.TrimSpace(body))}
+		return cli.StatusError(response.StatusCode, bytes.NewReader(body))
 	case err != nil:
 		return err
 	}
