@@ -97,7 +97,6 @@ func (a *valueCompleter) connection() *Connection {
 	c := &Connection{timeout: completionTimeout}
 	own := flag.NewFlagSet("", flag.ContinueOnError)
 	own.SetOutput(io.Discard) // a warning would garble the line that is being typed
-	c.Define(own)
 	c.DefineServer(own)
 	own.VisitAll(func(f *flag.Flag) {
 		if given := a.flags.Lookup(f.Name); given != nil {

@@ -104,9 +104,14 @@ func (c *Connection) Define(flags *flag.FlagSet) {
 	flags.Var(&c.ignored, "partition", "A partition `name`. Accepted for Consul compatibility and ignored.")
 }
 
-// DefineServer declares the additional flags of commands whose requests the agent forwards to a
-// server.
+// DefineServer is like [Connection.Define], for a command whose requests the agent forwards to a
+// server. It also declares -datacenter, -stale and -namespace.
 func (c *Connection) DefineServer(flags *flag.FlagSet) {
+	c.Define(flags)
+	c.defineForwarding(flags)
+}
+
+func (c *Connection) defineForwarding(flags *flag.FlagSet) {
 	flags.Var(&c.Datacenter, "datacenter", "The `name` of the datacenter to query. Default: the agent's datacenter.")
 	flags.Var(&c.Stale, "stale", "Use the stale consistency mode: any server may respond, even without a leader.")
 	flags.Var(&c.ignored, "namespace", "A namespace `name`. Accepted for Consul compatibility and ignored.")
@@ -115,8 +120,9 @@ func (c *Connection) DefineServer(flags *flag.FlagSet) {
 // DefineDatacenter is like [Connection.DefineServer], for a command that needs current data. Such a
 // command accepts the other two flags, but ignores them, and its help does not list them.
 func (c *Connection) DefineDatacenter(flags *flag.FlagSet) {
+	c.Define(flags)
 	all := flag.NewFlagSet("", flag.ContinueOnError)
-	c.DefineServer(all)
+	c.defineForwarding(all)
 	all.VisitAll(func(f *flag.Flag) {
 		if f.Name != "datacenter" {
 			f.Value = ignoredFlag{isBoolFlag(f)}

@@ -44,7 +44,6 @@ type aclFlags struct {
 }
 
 func (f *aclFlags) Define(flags *flag.FlagSet) {
-	f.connection.Define(flags)
 	f.connection.DefineServer(flags)
 	f.format.Define(flags)
 	flags.BoolVar(&f.meta, "meta", false, "Also show the hash and Raft indexes.")

@@ -42,7 +42,6 @@ type explainRunner struct {
 }
 
 func (r *explainRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.format.Define(flags)
 	flags.StringVar(&r.accessor, "accessor", "", "The accessor `ID` of the token to check, or a unique prefix.")

@@ -42,7 +42,6 @@ type loginRunner struct {
 }
 
 func (r *loginRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.method, "method", "", "The `name` of the auth method.")
 	flags.StringVar(&r.kind, "type", "", "The `type` of the auth method: jwt or kubernetes. Optional.")
@@ -112,7 +111,6 @@ login, such as "muster login".`,
 type logoutRunner struct{ connection cli.Connection }
 
 func (r *logoutRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 }
 

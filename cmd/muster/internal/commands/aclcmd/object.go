@@ -122,7 +122,6 @@ type deleteRunner[T any] struct {
 }
 
 func (r *deleteRunner[T]) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.one.Define(flags)
 }

@@ -115,7 +115,6 @@ type deleteTokenRunner struct {
 }
 
 func (r *deleteTokenRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.token.Define(flags)
 }

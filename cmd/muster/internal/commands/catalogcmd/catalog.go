@@ -41,7 +41,6 @@ type datacentersRunner struct {
 }
 
 func (r *datacentersRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.format.Define(flags)
 }
@@ -89,7 +88,6 @@ type nodesRunner struct {
 }
 
 func (r *nodesRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.BoolVar(&r.detailed, "detailed", false, "Show full IDs, tagged addresses and metadata.")
 	flags.StringVar(&r.filter, "filter", "", "A filter `expression`, @FILE to read it from a file, or - for standard input.")
@@ -201,7 +199,6 @@ type catalogServicesRunner struct {
 }
 
 func (r *catalogServicesRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.node, "node", "", "List only services on the node with this `name` or ID.")
 	flags.Var(&r.nodeMeta, "node-meta", "Filter by node metadata, as `key=value`. May be repeated.")

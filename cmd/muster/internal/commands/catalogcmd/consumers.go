@@ -89,7 +89,6 @@ type consumersRunner struct {
 }
 
 func (r *consumersRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.waitFlags.define(flags)
 	flags.Func("id", "First wait until the instance with this `ID` is unavailable.", nonEmpty(&r.id))

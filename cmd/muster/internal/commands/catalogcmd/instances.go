@@ -67,7 +67,6 @@ type listedInstance struct {
 }
 
 func (r *instancesRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.Var(&r.tags, "tag", "List only instances with this `tag`. If the flag is repeated, an instance must have all the tags.")
 	flags.BoolVar(&r.passing, "passing", false, "List only the instances that clients get when they ask the HTTP API for passing instances.")

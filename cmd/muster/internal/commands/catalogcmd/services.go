@@ -85,7 +85,6 @@ type instanceFlags struct {
 }
 
 func (r *registerRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	i := &r.instance
 	flags.StringVar(&i.name, "name", "", "The `name` of the service.")

@@ -37,7 +37,6 @@ type deregisterRunner struct {
 }
 
 func (r *deregisterRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.id, "id", "", "The ID of the service `instance`.")
 }

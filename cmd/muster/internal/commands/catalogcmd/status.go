@@ -73,7 +73,6 @@ type statusRunner struct {
 }
 
 func (r *statusRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.UseNodeToken()
 	r.connection.DefineServer(flags)
 	flags.BoolVar(&r.all, "all", false, "List healthy services too, and more causes and changes.")

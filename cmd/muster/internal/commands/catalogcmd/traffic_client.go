@@ -30,7 +30,6 @@ func (c *trafficClient) connect() (err error) {
 }
 
 func (c *trafficClient) Define(flags *flag.FlagSet) {
-	c.connection.Define(flags)
 	c.connection.DefineServer(flags)
 }
 

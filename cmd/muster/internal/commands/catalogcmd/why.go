@@ -64,7 +64,6 @@ type whyRunner struct {
 }
 
 func (r *whyRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.UseNodeToken()
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.node, "node", "", "Show only instances on the node with this `name`.")

@@ -62,7 +62,6 @@ type doctorRunner struct {
 }
 
 func (r *doctorRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.format.Define(flags)
 	flags.Var(&r.skip, "skip", "Omit the findings of this `kind`, such as gossip-unencrypted. Repeat the flag, or separate kinds with commas.")

@@ -59,7 +59,6 @@ type getAutopilotRunner struct {
 }
 
 func (r *getAutopilotRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.format.Define(flags)
 }
@@ -103,7 +102,6 @@ type setAutopilotRunner struct {
 }
 
 func (r *setAutopilotRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.flags = flags
 	flags.BoolVar(&r.given.CleanupDeadServers, "cleanup-dead-servers", false, "Remove failed servers automatically when that is safe.")
@@ -209,7 +207,6 @@ type autopilotStateRunner struct {
 }
 
 func (r *autopilotStateRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.format.Define(flags)
 }

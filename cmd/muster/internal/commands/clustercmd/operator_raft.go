@@ -68,7 +68,6 @@ type listPeersRunner struct {
 }
 
 func (r *listPeersRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.format.Define(flags)
 }
@@ -181,7 +180,6 @@ type removePeerRunner struct {
 }
 
 func (r *removePeerRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.id, "id", "", "The `ID` of the server.")
 	flags.StringVar(&r.address, "address", "", "The `address` of the server, as host:port.")
@@ -212,7 +210,6 @@ type transferLeaderRunner struct {
 }
 
 func (r *transferLeaderRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.id, "id", "", "The `ID` of the new leader. Default: the most up-to-date follower.")
 }

@@ -43,7 +43,6 @@ type usageRunner struct {
 }
 
 func (r *usageRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.BoolVar(&r.everywhere, "all-datacenters", false, "Count in all datacenters.")
 	flags.BoolVar(&r.billable, "billable", false, "Count billable instances only.")

@@ -33,7 +33,6 @@ type waitRunner struct {
 }
 
 func (r *waitRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.DurationVar(&r.timeout, "timeout", quorum.DefaultTimeout, "How long to wait. With 0, fail immediately if it is not safe to stop the server.")
 }

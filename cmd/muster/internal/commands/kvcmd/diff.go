@@ -43,7 +43,6 @@ type kvDiffRunner struct {
 }
 
 func (r *kvDiffRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.from, "from", "", "The older `version`. Default: the version preceding -to.")
 	flags.StringVar(&r.to, "to", "", "The newer `version`. Default: the current value.")

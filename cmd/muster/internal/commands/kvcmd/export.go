@@ -95,7 +95,6 @@ func (r *kvExportRunner) Define(flags *flag.FlagSet) {
 		return nil
 	})
 	r.excluded.define(flags)
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 }
 

@@ -44,7 +44,6 @@ type kvGetRunner struct {
 }
 
 func (r *kvGetRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.BoolVar(&r.base64, "base64", false, "Print values in base64.")
 	flags.BoolVar(&r.detailed, "detailed", false, "Also print indexes, flags and the lock session.")

@@ -33,7 +33,6 @@ type kvHistoryRunner struct {
 }
 
 func (r *kvHistoryRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.format.Define(flags)
 }

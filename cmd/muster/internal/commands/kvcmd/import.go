@@ -47,7 +47,6 @@ type kvImportRunner struct {
 }
 
 func (r *kvImportRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.prefix, "prefix", "", "Prepend this `prefix` and a slash to every key.")
 }

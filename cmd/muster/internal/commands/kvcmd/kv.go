@@ -61,7 +61,6 @@ type kvPutRunner struct {
 }
 
 func (r *kvPutRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.BoolVar(&r.cas, "cas", false, "Check-and-set: write only if the key matches -modify-index or, without that flag, does not exist.")
 	flags.Uint64Var(&r.modifyIndex, "modify-index", 0, "The expected modify `index` for -cas.")
@@ -191,7 +190,6 @@ type kvDeleteRunner struct {
 }
 
 func (r *kvDeleteRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.BoolVar(&r.cas, "cas", false, "Check-and-set: delete only if the key matches -modify-index.")
 	flags.Uint64Var(&r.modifyIndex, "modify-index", 0, "The expected modify `index` for -cas. Must be positive.")

@@ -52,7 +52,6 @@ type execRunner struct {
 }
 
 func (r *execRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.event.NodeFilter, "node", "", "Target only nodes whose name matches this `regexp`.")
 	flags.StringVar(&r.event.ServiceFilter, "service", "", "Target only nodes with a service whose name matches this `regexp`.")

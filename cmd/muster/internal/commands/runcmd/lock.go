@@ -55,7 +55,6 @@ type lockRunner struct {
 
 func (r *lockRunner) Define(flags *flag.FlagSet) {
 	r.flags = flags
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.IntVar(&r.holders, "n", 1, "The maximum `count` of concurrent holders. All contenders must use the same value.")
 	flags.StringVar(&r.name, "name", "", "The `name` of the session. Default: derived from COMMAND.")

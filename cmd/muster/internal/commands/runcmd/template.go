@@ -56,7 +56,6 @@ type templateRunner struct {
 }
 
 func (r *templateRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.BoolVar(&r.once, "once", false, "Update the file once, without retries, and exit.")
 	flags.StringVar(&r.check, "check", "", "A shell `command` that validates the new file in its place. If it fails, the previous file is put back, and COMMAND does not run.")

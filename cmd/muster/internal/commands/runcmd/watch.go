@@ -71,7 +71,6 @@ func (b *textBool) Set(text string) error {
 func (b *textBool) Get() any { return bool(*b) }
 
 func (r *watchRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.query.Type, "type", "", "The `type` of watch. Required.")
 	flags.StringVar(&r.query.Key, "key", "", "The `key` to watch. For type key.")

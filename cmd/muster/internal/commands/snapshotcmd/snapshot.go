@@ -61,7 +61,6 @@ type saveRunner struct {
 }
 
 func (r *saveRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.appended, "append-filename", "", "A comma-separated `list` of fields to insert before the file extension: version, dc.")
 }
@@ -207,7 +206,6 @@ func (r *restoreRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.transport.discardRegistrations, "discard-registrations", false, "Also reset the drains, the traffic policies and the service instances of agents and shared nodes to those in the snapshot. This removes running instances that the snapshot does not contain.")
 	flags.BoolVar(&r.transport.discardStores, "discard-stores", false, "Restore even if that erases all etcd or ZooKeeper data because the snapshot has none.")
 	flags.BoolVar(&r.transport.reviveTokens, "revive-tokens", false, "Also restore the ACL tokens that were deleted after the snapshot. Their secrets become valid again, even if they have leaked.")
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 }
 

@@ -55,7 +55,6 @@ func bridgePath(name string) string { return "/v1/bridge/" + url.PathEscape(name
 type writer struct{ connection cli.Connection }
 
 func (r *writer) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 }
 

@@ -28,7 +28,6 @@ type view struct {
 }
 
 func (v *view) Define(flags *flag.FlagSet) {
-	v.connection.Define(flags)
 	v.connection.DefineServer(flags)
 	v.format.Define(flags)
 }
