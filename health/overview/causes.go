@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -25,6 +26,20 @@ var precedence = []class{
 	{NodeCheck, Warning}, {Check, Warning},
 }
 
+// KindOf returns what a failure of the check with the given ID means: [NodeFailed],
+// [NodeMaintenance], [Maintenance], or [Check] for an ordinary check of a node or an instance.
+func KindOf(checkID string) Kind {
+	switch {
+	case checkID == health.SerfHealth:
+		return NodeFailed
+	case checkID == health.NodeMaintenance:
+		return NodeMaintenance
+	case strings.HasPrefix(checkID, health.ServiceMaintenancePrefix):
+		return Maintenance
+	}
+	return Check
+}
+
 // classOf classifies a stored check. An unknown status has the severity of a warning.
 func classOf(c *health.Check) class {
 	ofNode, kind := c.ServiceID == "", Check
@@ -36,9 +51,9 @@ func classOf(c *health.Check) class {
 		return class{kind, OK}
 	case c.Status != health.Critical:
 		return class{kind, Warning}
-	case ofNode && c.ID == health.SerfHealth:
+	case ofNode && KindOf(c.ID) == NodeFailed:
 		return class{NodeFailed, Critical}
-	case ofNode && c.ID == health.NodeMaintenance:
+	case ofNode && KindOf(c.ID) == NodeMaintenance:
 		return class{NodeMaintenance, Planned}
 	case !ofNode && c.ID == health.ServiceMaintenancePrefix+c.ServiceID:
 		return class{Maintenance, Planned}

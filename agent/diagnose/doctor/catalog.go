@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/muster-sd/muster/agent/diagnose/remedy"
 	"github.com/muster-sd/muster/api/apitype"
@@ -156,13 +155,13 @@ func failingChecks(entries []health.Entry, onlyPassing bool) (failing int, examp
 		var own, other string
 		var failed *health.Check
 		for _, c := range e.Checks {
-			switch {
+			switch kind := overview.KindOf(c.ID); {
 			case !excludes(c, onlyPassing):
-			case strings.HasPrefix(c.ID, health.ServiceMaintenancePrefix):
+			case kind == overview.Maintenance:
 				other = fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable -service=%s" at an agent of that node ends it.`, e.Node.Name, shell.Quote(c.ServiceID))
-			case c.ID == health.NodeMaintenance:
+			case kind == overview.NodeMaintenance:
 				other = fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable" there ends it.`, e.Node.Name)
-			case c.ID == health.SerfHealth:
+			case kind == overview.NodeFailed:
 				other = fmt.Sprintf(" The agent of %s has failed.", e.Node.Name)
 			default:
 				own = fmt.Sprintf(" On %s, check %q is %s: %s.", e.Node.Name, c.ID, c.Status.Phrase(), cmp.Or(shorten(c.Output), "it has reported no output"))

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/overview"
 )
 
 // instance is a service instance that is registered with this agent. Its Checks field omits the
@@ -203,7 +204,7 @@ func proxyFaults(c local.CheckDetail, proxyFor func(*http.Request) (*url.URL, er
 func (in instance) historyFaults(c local.CheckDetail, replaced bool) []Fault {
 	age := time.Since(c.Since).Round(time.Second)
 	switch d := c.Definition; {
-	case strings.HasPrefix(c.Check.ID, health.ServiceMaintenancePrefix):
+	case overview.KindOf(c.Check.ID) == overview.Maintenance:
 	case c.Flaps > minFlaps && age < incidentWindow:
 		timing := fmt.Sprintf("interval %v", d.Interval)
 		if d.TTL > 0 {

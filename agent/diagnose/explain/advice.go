@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/internal/text/shell"
 )
 
@@ -53,14 +54,14 @@ func (x *explanation) adviseReturning(in *apitype.InstanceReasons) {
 func advice(in *apitype.InstanceReasons, c *apitype.CheckReasons, local *apitype.LocalCheckReasons) string {
 	facts := factsOf(in, c, local)
 	remove := fmt.Sprintf("remove it on %s with PUT /v1/agent/check/deregister/%s, or register the instance with ?replace-existing-checks", in.Node, c.CheckID)
-	switch {
+	switch kind := overview.KindOf(c.CheckID); {
 	case !facts.Status.Known():
 		return "write the status as passing, warning or critical, in lowercase, with PUT /v1/catalog/register"
-	case c.CheckID == health.SerfHealth:
+	case kind == overview.NodeFailed:
 		return fmt.Sprintf("check that the host %s is running, and then its agent and its network; if it is permanently gone, run: muster force-leave %s", in.Node, shell.Operand(in.Node))
-	case c.CheckID == health.NodeMaintenance:
+	case kind == overview.NodeMaintenance:
 		return fmt.Sprintf("the node is in maintenance mode; to end it, run on %s: muster maint -disable", in.Node)
-	case strings.HasPrefix(c.CheckID, health.ServiceMaintenancePrefix):
+	case kind == overview.Maintenance:
 		return fmt.Sprintf("the instance is in maintenance mode; to end it, run on %s: muster maint -disable -service=%s", facts.Node, shell.Quote(in.ServiceID))
 	case c.DefinitionOnly:
 		return "update the status with PUT /v1/catalog/register, or register the instance and its check with an agent instead"
