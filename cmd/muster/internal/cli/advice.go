@@ -172,21 +172,20 @@ func isClosed(err error) bool {
 
 // IsTimeout reports whether a request timed out.
 func IsTimeout(err error) bool {
-	var late interface {
+	late, ok := errors.AsType[interface {
 		error
 		Timeout() bool
-	}
-	return errors.As(err, &late) && late.Timeout()
+	}](err)
+	return ok && late.Timeout()
 }
 
 // IsUnreachable reports whether a connection was refused or its address does not exist.
 func IsUnreachable(err error) bool {
-	var dial *net.OpError
-	if !errors.As(err, &dial) || dial.Op != "dial" {
+	if dial, ok := errors.AsType[*net.OpError](err); !ok || dial.Op != "dial" {
 		return false
 	}
-	var lookup *net.DNSError
-	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist) || errors.As(err, &lookup)
+	_, lookupFailed := errors.AsType[*net.DNSError](err)
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist) || lookupFailed
 }
 
 // WithAdvice attaches advice to err. If a command returns the result, the advice is printed after

@@ -56,12 +56,10 @@ func Printable(text string) string {
 // Cause returns the error that a file error wraps, without the path, which may be that of a
 // temporary file that the user does not know. It returns other errors unchanged.
 func Cause(err error) error {
-	var ofPath *fs.PathError
-	var ofLink *os.LinkError
-	switch {
-	case errors.As(err, &ofPath):
+	if ofPath, ok := errors.AsType[*fs.PathError](err); ok {
 		return ofPath.Err
-	case errors.As(err, &ofLink):
+	}
+	if ofLink, ok := errors.AsType[*os.LinkError](err); ok {
 		return ofLink.Err
 	}
 	return err

@@ -122,8 +122,8 @@ func (c *Command) parseAndRun(streams Streams, args []string) (code int, failed 
 		}
 		err = runner.Run(streams, args)
 	}
-	var status ExitStatus
-	return report(streams.Err, err), err != nil && !errors.As(err, &status)
+	_, choseCode := errors.AsType[ExitStatus](err)
+	return report(streams.Err, err), err != nil && !choseCode
 }
 
 // invalidFlag returns the flag whose value caused parseErr, or nil. want is a suffix for the error
@@ -154,35 +154,33 @@ func invalidFlag(flags *flag.FlagSet, parseErr error) (found *flag.Flag, want st
 // report prints err, followed by any advice for it, and returns the exit code for err. It prints
 // nothing if err is nil or an [ExitStatus].
 func report(stderr io.Writer, err error) int {
-	var status ExitStatus
-	switch {
-	case err == nil:
+	if err == nil {
 		return ExitOK
-	case errors.As(err, &status):
-		return int(status)
-	default:
-		fmt.Fprintf(&escaper{to: stderr}, "Error: %v\n", err)
-		var more adviceError
-		if _, all := errors.AsType[*allUnreachable](err); all && !errors.As(err, &more) {
-			err = WithAdvice(err, allUnreachableAdvice)
-		}
-		switch {
-		case errors.As(err, &more):
-			fmt.Fprint(stderr, more.advice)
-		case IsUnreachable(err):
-			fmt.Fprint(stderr, NoAgentAdvice())
-		case IsTimeout(err):
-			fmt.Fprint(stderr, TimeoutAdvice)
-		case isClosed(err):
-			fmt.Fprint(stderr, closedAdvice)
-		default:
-			fmt.Fprint(stderr, adviceFor(err.Error()))
-		}
-		if others := new(Connection).fallbacks(); len(others) > 0 && more.advice == "" && (IsUnreachable(err) || IsTimeout(err)) {
-			fmt.Fprintf(stderr, "To use another server, pass -http-addr with one of: %s\n", Printable(strings.Join(others, ", ")))
-		}
-		return ExitFailed
 	}
+	if status, ok := errors.AsType[ExitStatus](err); ok {
+		return int(status)
+	}
+	fmt.Fprintf(&escaper{to: stderr}, "Error: %v\n", err)
+	more, advised := errors.AsType[adviceError](err)
+	if _, all := errors.AsType[*allUnreachable](err); all && !advised {
+		more.advice, advised = allUnreachableAdvice, true
+	}
+	switch {
+	case advised:
+		fmt.Fprint(stderr, more.advice)
+	case IsUnreachable(err):
+		fmt.Fprint(stderr, NoAgentAdvice())
+	case IsTimeout(err):
+		fmt.Fprint(stderr, TimeoutAdvice)
+	case isClosed(err):
+		fmt.Fprint(stderr, closedAdvice)
+	default:
+		fmt.Fprint(stderr, adviceFor(err.Error()))
+	}
+	if others := new(Connection).fallbacks(); len(others) > 0 && more.advice == "" && (IsUnreachable(err) || IsTimeout(err)) {
+		fmt.Fprintf(stderr, "To use another server, pass -http-addr with one of: %s\n", Printable(strings.Join(others, ", ")))
+	}
+	return ExitFailed
 }
 
 // isHelp reports whether an argument asks for help.

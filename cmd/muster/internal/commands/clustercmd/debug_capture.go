@@ -183,12 +183,11 @@ func (c *capture) noteMissing(name string, err error) {
 	}
 	message := strings.TrimSpace(err.Error())
 	text := fmt.Sprintf("%s is missing or incomplete: %s", name, message)
-	var status api.StatusError
 	switch {
 	case errors.Is(err, context.Canceled):
 		text = name + " is missing or incomplete: the command was interrupted"
 	case strings.HasSuffix(name, ".prof") || name == "trace.out":
-		if errors.As(err, &status) && status.Code == http.StatusNotFound {
+		if status, _ := errors.AsType[api.StatusError](err); status.Code == http.StatusNotFound {
 			text = "profiles are unavailable: the agent needs enable_debug = true or ACLs enabled"
 		} else {
 			text = "profiles are missing: " + message

@@ -165,9 +165,8 @@ func (r *kvExportRunner) checkComplete(prefix string) error {
 
 func (r *kvExportRunner) export(out *exportWriter, prefix string) error {
 	pairs, err := r.connection.Open(context.Background(), "/v1/kv/"+cli.EscapePath(prefix), listParameters(r.at))
-	var status api.StatusError
-	switch {
-	case errors.As(err, &status) && status.Code == http.StatusNotFound && status.Body == "":
+	switch status, _ := errors.AsType[api.StatusError](err); {
+	case status.Code == http.StatusNotFound && status.Body == "":
 		return out.finish() // no matching keys
 	case err != nil:
 		return err

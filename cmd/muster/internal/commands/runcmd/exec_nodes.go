@@ -64,15 +64,14 @@ func (r *execRunner) follow(streams cli.Streams, session *lockSession, root stri
 			return nodes.summarize()
 		}
 		index, err := nodes.poll(options)
-		var status api.StatusError
-		switch {
+		switch status, responded := errors.AsType[api.StatusError](err); {
 		case errors.Is(nodes.writeErr, syscall.EPIPE): // exit as if killed by SIGPIPE
 			return cli.ExitStatus(exitBrokenPipe)
 		case nodes.writeErr != nil:
 			return fmt.Errorf("cannot write to standard output: %w", cli.Cause(nodes.writeErr))
 		case session.ctx.Err() != nil:
 			return nodes.abort(r.reason(session))
-		case errors.As(err, &status) && status.Code < http.StatusInternalServerError:
+		case responded && status.Code < http.StatusInternalServerError:
 			return fmt.Errorf("cannot read the output of the nodes: %w", err)
 		case err != nil: // retry; an outage that lasts ends the session, and this loop
 			select {
