@@ -36,10 +36,15 @@ type Agent struct {
 	// StaleKeys lets any server answer the queries of keys. Services are always read that way.
 	StaleKeys bool
 	// Timeout limits a request that does not block, which then fails with ErrTimeout.
-	Timeout    time.Duration
-	ErrTimeout error
+	Timeout     time.Duration
+	ErrTimeout  error
+	Credentials Credentials
+}
+
+// Credentials describes the token with which an [Agent] is queried.
+type Credentials interface {
 	// Tokenless reports whether the requests have no token, although ACLs deny by default.
-	Tokenless func() bool
+	Tokenless() bool
 }
 
 // Template is a parsed template with the results of its queries. Its methods must not be called
@@ -78,7 +83,7 @@ func (t *Template) Render(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	t.last = r
-	if t.data.agent.Tokenless() && t.data.onlyEmptyLists() {
+	if t.data.agent.Credentials.Tokenless() && t.data.onlyEmptyLists() {
 		return nil, errors.New("all results are empty, and ACLs may be the reason: the requests have no token. Pass one with -token-file")
 	}
 	return out.Bytes(), nil

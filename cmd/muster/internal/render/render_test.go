@@ -75,6 +75,8 @@ func pairs(keysAndValues ...string) response {
 	return response{body: string(text)}
 }
 
+func (a *fakeAgent) Tokenless() bool { return a.tokenless }
+
 func (a *fakeAgent) get(ctx context.Context, path string, parameters url.Values, _ string) (*http.Response, error) {
 	path, _ = url.PathUnescape(path)
 	for _, name := range []string{"dc", "tag", "passing"} {
@@ -118,7 +120,7 @@ func (a *fakeAgent) get(ctx context.Context, path string, parameters url.Values,
 }
 
 func (a *fakeAgent) parse(text string) (*Template, error) {
-	agent := Agent{Get: a.get, Timeout: time.Minute, Tokenless: func() bool { return a.tokenless }}
+	agent := Agent{Get: a.get, Timeout: time.Minute, Credentials: a}
 	return Parse("in.tmpl", text, agent, func(message string) { a.change(func() { a.log = append(a.log, message) }) })
 }
 

@@ -54,14 +54,14 @@ type lifecycle struct {
 	agent   process
 	config  *config.Config
 	signals <-chan os.Signal
-	// changed reports changes to the configuration files. It may be nil.
+	// changed reports changes to the configuration files. It is nil without auto_reload_config.
 	changed <-chan struct{}
-	// dumps delivers requests for a metrics dump. It may be nil.
+	// dumps delivers requests for a metrics dump. It is nil on a platform without SIGUSR1.
 	dumps  <-chan os.Signal
 	logger *slog.Logger
 	errors io.Writer
 	close  func() error // closes the logs
-	// signaled is called when a signal stops the agent. It may be nil.
+	// signaled is called when a signal stops the agent.
 	signaled func()
 	// signalStatus is the exit code after SIGINT or SIGTERM. Zero selects the default exit codes.
 	signalStatus int
@@ -109,9 +109,7 @@ func (l *lifecycle) run() int {
 				requestReload(received.String())
 				continue
 			}
-			if l.signaled != nil {
-				briefly(l.signaled)
-			}
+			briefly(l.signaled)
 			close(reloads)
 			hurried := errors.Is(l.await(reloadsEnded, fileTimeout), errSecondSignal)
 			return cmp.Or(l.signalStatus, l.shutDown(received, hurried, stop, stopped))

@@ -180,12 +180,13 @@ func TestLifecycle(t *testing.T) {
 				var log, errs bytes.Buffer
 				start := time.Now()
 				life := &lifecycle{
-					agent:   &fake,
-					config:  &test.config,
-					signals: signals,
-					changed: changed,
-					logger:  slog.New(slog.NewTextHandler(&log, nil)),
-					errors:  &errs,
+					agent:    &fake,
+					config:   &test.config,
+					signals:  signals,
+					changed:  changed,
+					signaled: func() {},
+					logger:   slog.New(slog.NewTextHandler(&log, nil)),
+					errors:   &errs,
 				}
 				code := life.run()
 				if len(test.signals) > 0 && !test.left && !test.unannounced && !fake.announced {

@@ -112,7 +112,7 @@ func isSameFile(a, b string) bool {
 
 // agent returns the source of the data. rest are the arguments after SOURCE.
 func (r *templateRunner) agent(rest []string) (render.Agent, error) {
-	agent := render.Agent{Datacenter: string(r.connection.Datacenter), StaleKeys: bool(r.connection.Stale), Tokenless: r.connection.Tokenless}
+	agent := render.Agent{Datacenter: string(r.connection.Datacenter), StaleKeys: bool(r.connection.Stale), Credentials: &r.connection}
 	r.connection.Datacenter = "" // it would override the datacenter that a query names
 	program := func(url.Values) string { return "muster-cli" }
 	if len(rest) > 0 && !r.once {
