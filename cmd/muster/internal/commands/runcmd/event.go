@@ -36,10 +36,15 @@ type eventRunner struct {
 func (r *eventRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	flags.StringVar(&r.event.Name, "name", "", "The `name` of the event. Required.")
-	flags.StringVar(&r.event.NodeFilter, "node", "", "Target only nodes whose name matches this `regexp`.")
-	flags.StringVar(&r.event.ServiceFilter, "service", "", "Target only nodes with a service whose name matches this `regexp`.")
-	flags.StringVar(&r.event.TagFilter, "tag", "", "Target only nodes where the service selected by -service has a tag matching this `regexp`. Requires -service.")
+	defineFilters(flags, &r.event)
 	r.format.Define(flags)
+}
+
+// defineFilters declares the flags that select the nodes that an event targets.
+func defineFilters(flags *flag.FlagSet, event *api.UserEvent) {
+	flags.StringVar(&event.NodeFilter, "node", "", "Target only nodes whose name matches this `regexp`.")
+	flags.StringVar(&event.ServiceFilter, "service", "", "Target only nodes with a service whose name matches this `regexp`.")
+	flags.StringVar(&event.TagFilter, "tag", "", "Target only nodes where the service selected by -service has a tag matching this `regexp`. Requires -service.")
 }
 
 func (r *eventRunner) Run(streams cli.Streams, args []string) error {

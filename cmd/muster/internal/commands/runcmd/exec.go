@@ -53,9 +53,7 @@ type execRunner struct {
 
 func (r *execRunner) Define(flags *flag.FlagSet) {
 	r.connection.DefineServer(flags)
-	flags.StringVar(&r.event.NodeFilter, "node", "", "Target only nodes whose name matches this `regexp`.")
-	flags.StringVar(&r.event.ServiceFilter, "service", "", "Target only nodes with a service whose name matches this `regexp`.")
-	flags.StringVar(&r.event.TagFilter, "tag", "", "Target only nodes where the service selected by -service has a tag matching this `regexp`. Requires -service.")
+	defineFilters(flags, &r.event)
 	flags.StringVar(&r.prefix, "prefix", remoteexec.EventName, "The KV `prefix` that stores the job and its output.")
 	flags.BoolVar(&r.shell, "shell", true, "Run COMMAND with $SHELL, or /bin/sh if that is unset. With -shell=false, execute it directly.")
 	flags.DurationVar(&r.wait, "wait", 2*time.Second, "How long to wait for more nodes after the latest acknowledgment.")
