@@ -92,18 +92,11 @@ func (r *usageRunner) read() (map[string]api.ServiceUsage, error) {
 
 func (r *usageRunner) printBillable(w io.Writer, usage map[string]api.ServiceUsage) {
 	var services, billable int
-	rows := [][]string{{"Services", "Service instances"}}
-	if r.everywhere {
-		rows[0] = append([]string{"Datacenter"}, rows[0]...)
-	}
+	rows := [][]string{r.row("Datacenter", "Services", "Service instances")}
 	for _, dc := range slices.Sorted(maps.Keys(usage)) {
 		u := usage[dc]
 		services, billable = services+u.Services, billable+u.BillableServiceInstances
-		row := []string{strconv.Itoa(u.Services), strconv.Itoa(u.BillableServiceInstances)}
-		if r.everywhere {
-			row = append([]string{dc}, row...)
-		}
-		rows = append(rows, row)
+		rows = append(rows, r.row(dc, strconv.Itoa(u.Services), strconv.Itoa(u.BillableServiceInstances)))
 	}
 	if r.everywhere {
 		rows = append(rows, []string{}, []string{"Total", strconv.Itoa(services), strconv.Itoa(billable)})
@@ -114,19 +107,12 @@ func (r *usageRunner) printBillable(w io.Writer, usage map[string]api.ServiceUsa
 
 func (r *usageRunner) printConnect(w io.Writer, usage map[string]api.ServiceUsage) {
 	total := 0
-	rows := [][]string{{"Type", "Service instances"}}
-	if r.everywhere {
-		rows[0] = append([]string{"Datacenter"}, rows[0]...)
-	}
+	rows := [][]string{r.row("Datacenter", "Type", "Service instances")}
 	for _, dc := range slices.Sorted(maps.Keys(usage)) {
 		kinds := usage[dc].ConnectServiceInstances
 		for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 			total += kinds[kind]
-			row := []string{kind, strconv.Itoa(kinds[kind])}
-			if r.everywhere {
-				row = append([]string{dc}, row...)
-			}
-			rows = append(rows, row)
+			rows = append(rows, r.row(dc, kind, strconv.Itoa(kinds[kind])))
 		}
 	}
 	if r.everywhere {
@@ -134,4 +120,12 @@ func (r *usageRunner) printConnect(w io.Writer, usage map[string]api.ServiceUsag
 	}
 	fmt.Fprintf(w, "Connect Service Instances Total: %d\n", total)
 	cli.PrintTable(w, rows, cli.HelpGap)
+}
+
+// row returns a row of a table. The column of the datacenter appears only with -all-datacenters.
+func (r *usageRunner) row(datacenter string, cells ...string) []string {
+	if r.everywhere {
+		return append([]string{datacenter}, cells...)
+	}
+	return cells
 }
