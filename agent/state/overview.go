@@ -20,14 +20,14 @@ func (v *View) Overview(q *overview.Query, seesNode, seesService func(name strin
 		seesService = unfiltered
 	}
 	return overview.Build(q, overview.Source{
-		Catalog: v.Catalog, Health: v.Health, SeesNode: seesNode, SeesService: seesService, Summary: summary, History: v.steps,
-		At: v.At, Removals: overview.Unintended(v.Removals(), v.Health), StartOf: v.StartOf, Restarts: v.restarts,
+		Catalog: v.Catalog, Health: v.Health, SeesNode: seesNode, SeesService: seesService, Summary: summary, History: v,
+		At: v.At, Removals: overview.Unintended(v.Removals(), v.Health),
 	}), index
 }
 
-// steps passes the changes in the history to visit, for the overview of the cluster. It implements
-// [overview.Source.History].
-func (v *View) steps(visit func(overview.Step)) int64 {
+// Steps passes the changes in the history to visit, for the overview of the cluster. It implements
+// [overview.History].
+func (v *View) Steps(visit func(overview.Step)) int64 {
 	if v.history == nil {
 		return v.At
 	}
@@ -73,9 +73,9 @@ func (h *History) Remember(removals []overview.Removal) {
 	h.removals.Remember(removals)
 }
 
-// restarts reports whether the instances of a service are in a crash loop. It implements
-// [overview.Source.Restarts].
-func (v *View) restarts(service string) bool {
+// Restarts reports whether the instances of a service are in a crash loop. It implements
+// [overview.History].
+func (v *View) Restarts(service string) bool {
 	if v.history == nil {
 		return false
 	}
@@ -86,7 +86,7 @@ func (v *View) restarts(service string) bool {
 
 // StartOf returns the time at which the check c was registered, in Unix milliseconds. It returns
 // zero if the history does not include the registration, or if the check's instance only replaced
-// another that had crashed, as part of a crash loop. It implements [overview.Source.StartOf].
+// another that had crashed, as part of a crash loop. It implements [overview.History].
 func (v *View) StartOf(c *health.Check) int64 {
 	if v.history == nil {
 		return 0

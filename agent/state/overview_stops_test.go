@@ -49,7 +49,7 @@ func TestOverlappingStopsAreNoCrashLoop(t *testing.T) {
 		stopping = append(stopping, instanceOf("web", node, health.Critical, "refused"))
 		replacing = append(replacing, &catalog.Deregister{Node: node, ServiceID: "web-" + node}, instanceOf("web", node, health.Critical, ""))
 	}
-	if overviewAfter(t, append(stopping, replacing...)...).View().restarts("web") {
+	if overviewAfter(t, append(stopping, replacing...)...).View().Restarts("web") {
 		t.Error("the deployment counts as a crash loop")
 	}
 }

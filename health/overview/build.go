@@ -18,20 +18,25 @@ type Source struct {
 	// have been filtered with the same functions.
 	SeesNode, SeesService func(name string) bool
 	Summary               *health.Summary
-	// History calls visit for each step in the retained history, newest first. It returns the time
-	// at which that history begins.
-	History func(visit func(Step)) (begins int64)
+	History               History
 	// At is the time of the state. Removals must be the result of [Removals.List] for that time,
 	// filtered by [Unintended].
 	At       int64
 	Removals []Removal
-	// StartOf returns the time at which a check was registered. It returns zero if the time is
-	// unknown, or if the registration continued a crash loop. The function may be nil.
-	StartOf func(*health.Check) int64
-	// Restarts reports whether a service is in a crash loop. It may be nil.
-	Restarts func(service string) bool
 	// OnlyPassing makes instances with warnings count as unavailable, like Query.OnlyPassing.
 	OnlyPassing bool
+}
+
+// History is what a server remembers of the writes that led to a [Source].
+type History interface {
+	// Steps calls visit for each step in the retained history, newest first. It returns the time at
+	// which that history begins.
+	Steps(visit func(Step)) (begins int64)
+	// StartOf returns the time at which a check was registered. It returns zero if the time is
+	// unknown, or if the registration continued a crash loop.
+	StartOf(*health.Check) int64
+	// Restarts reports whether a service is in a crash loop.
+	Restarts(service string) bool
 }
 
 // entries returns the instances of a service that the caller may read.
@@ -76,7 +81,7 @@ func Build(q *Query, src Source) *Report {
 		}
 	}
 	changes := newChanges(src, q.limits().changes)
-	r.HistoryBegins = src.History(func(s Step) {
+	r.HistoryBegins = src.History.Steps(func(s Step) {
 		causes.findOnsets(s)
 		changes.add(s)
 	})

@@ -214,7 +214,7 @@ func (all *causes) add(src *Source, s *Service, e *health.Entry) {
 	if !ok {
 		return
 	}
-	key, due := r.key(s), StartingUntil(e, src.StartOf)
+	key, due := r.key(s), StartingUntil(e, src.History.StartOf)
 	key.starting = due > src.At
 	c := all.of(key)
 	if key.starting {
@@ -228,8 +228,8 @@ func (all *causes) add(src *Source, s *Service, e *health.Entry) {
 	if r.fails != nil {
 		c.failing, c.failed = c.failing+1, cmp.Or(c.failed, r.fails)
 	}
-	if c.Instances == 0 && r.class == (class{Check, Critical}) && !key.starting && src.Restarts != nil {
-		c.restarts = src.Restarts(s.Name)
+	if c.Instances == 0 && r.class == (class{Check, Critical}) && !key.starting {
+		c.restarts = src.History.Restarts(s.Name)
 	}
 	c.Instances++
 	if e.Canary() {

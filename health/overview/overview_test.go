@@ -41,15 +41,31 @@ func (w *world) source() Source {
 	summary := w.Health.Summarize(w.Catalog, w.Health.Tally(w.Catalog, nil), sees, sees)
 	return Source{
 		Catalog: w.Catalog, Health: w.Health, SeesNode: sees, SeesService: sees, Summary: summary,
-		At: w.At, Removals: w.removals.List(w.Catalog, w.At), StartOf: func(c *health.Check) int64 { return int64(c.CreateIndex) * 1000 },
-		History: func(visit func(Step)) int64 {
-			for _, s := range slices.Backward(w.steps) {
-				visit(s)
-			}
-			return 0
-		},
+		At: w.At, Removals: w.removals.List(w.Catalog, w.At), History: &history{steps: w.steps},
 	}
 }
+
+// history implements [History]. It dates a check by its index, unless undated is set.
+type history struct {
+	steps             []Step
+	undated, restarts bool
+}
+
+func (h *history) Steps(visit func(Step)) int64 {
+	for _, s := range slices.Backward(h.steps) {
+		visit(s)
+	}
+	return 0
+}
+
+func (h *history) StartOf(c *health.Check) int64 {
+	if h.undated {
+		return 0
+	}
+	return int64(c.CreateIndex) * 1000
+}
+
+func (h *history) Restarts(string) bool { return h.restarts }
 
 var (
 	passing = health.Check{Type: "ttl", Status: health.Passing}
@@ -236,10 +252,9 @@ func TestJobsDoNotDisplaceALostService(t *testing.T) {
 
 func TestInstanceOfUnknownAgeIsNotStarting(t *testing.T) {
 	src := after(register("web", "a", fresh)).source()
-	for _, src.StartOf = range []func(*health.Check) int64{nil, func(*health.Check) int64 { return 0 }} {
-		if len(DownServices(src, src.At)) != 1 {
-			t.Error("it counts as starting")
-		}
+	src.History = &history{undated: true}
+	if len(DownServices(src, src.At)) != 1 {
+		t.Error("it counts as starting")
 	}
 }
 

@@ -27,13 +27,13 @@ type Start struct {
 //
 // A deadline is needed because a check that fails without output changes nothing in the catalog,
 // and would look as if it were starting forever. startOf returns a check's registration time, like
-// Source.StartOf.
+// [History.StartOf].
 func StartingUntil(e *health.Entry, startOf func(*health.Check) int64) (until int64) {
 	for _, c := range e.Checks {
 		if c.Status != health.Critical {
 			continue
 		}
-		if !hasNoResult(c) || startOf == nil {
+		if !hasNoResult(c) {
 			return 0
 		}
 		registered, allowed := startOf(c), firstUpdate
@@ -82,11 +82,11 @@ func (r *Report) At(now int64) *Report {
 }
 
 // DownServices returns the names of the services that [Totals.Down] counts at the time now. It is
-// cheaper than building a report. It does not use src.History, and applies no ACLs.
+// cheaper than building a report. It does not walk the history, and applies no ACLs.
 func DownServices(src Source, now int64) (names []string) {
 	for i := range src.Summary.Services {
 		s := &src.Summary.Services[i]
-		if _, down := src.traffic(s); down && slices.ContainsFunc(src.entries(s.Name), func(e health.Entry) bool { return now >= StartingUntil(&e, src.StartOf) }) {
+		if _, down := src.traffic(s); down && slices.ContainsFunc(src.entries(s.Name), func(e health.Entry) bool { return now >= StartingUntil(&e, src.History.StartOf) }) {
 			names = append(names, s.Name)
 		}
 	}

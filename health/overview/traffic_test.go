@@ -30,7 +30,7 @@ func TestAvailabilityFollowsTheDistribution(t *testing.T) {
 
 func TestCrashLoopIsNamed(t *testing.T) {
 	src := after(register("web", "a", failed)).source()
-	src.Restarts = func(string) bool { return true }
+	src.History = &history{restarts: true}
 	if got, want := Build(&Query{}, src).Causes[0].Text, "in a crash loop"; got[len(got)-len(want):] != want {
 		t.Errorf("got %s", got)
 	}

@@ -31,7 +31,7 @@ func (d *Doctor) ServiceGauges() (counts map[string]float64, names map[string][]
 	view, now := d.Inspector.Machine.View(), s.Now()
 	summary, _ := view.Summary(nil, nil, nil)
 	onlyPassing := d.Running.OnlyPassing() || time.Since(time.Unix(s.onlyPassingAt.Load(), 0)) < missWindow
-	source := overview.Source{Catalog: view.Catalog, Health: view.Health, Summary: summary, StartOf: view.StartOf, OnlyPassing: onlyPassing}
+	source := overview.Source{Catalog: view.Catalog, Health: view.Health, Summary: summary, History: view, OnlyPassing: onlyPassing}
 	down := overview.DownServices(source, now.UnixMilli())
 	var vanished, failingOpen []string
 	own, clients, removed := s.misses.recent(), s.clientMisses.recent(), map[serviceKey]bool{}
