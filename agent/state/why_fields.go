@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // diffFields returns the fields in which two versions of an instance differ.
@@ -39,14 +39,7 @@ func appendField(f []FieldChange, name, old, now string) []FieldChange {
 // truncateText shortens s to at most [MaxWhyText] bytes without splitting a UTF-8 character, and
 // appends "..." if it removed anything.
 func truncateText(s string) string {
-	if len(s) <= MaxWhyText {
-		return s
-	}
-	end := MaxWhyText
-	for end > 0 && !utf8.RuneStart(s[end]) {
-		end--
-	}
-	return s[:end] + "..."
+	return wording.ShortenBytes(s, MaxWhyText, "...")
 }
 
 func number(n int) string {

@@ -9,7 +9,8 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"unicode/utf8"
+
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // TargetFault explains why the check's target is malformed, so that every run must fail. key is the
@@ -230,10 +231,4 @@ func isPort(text string) bool {
 }
 
 // shorten truncates a string to 40 characters, for quoting it in an error message.
-func shorten(text string) string {
-	const most = 40
-	if utf8.RuneCountInString(text) <= most {
-		return text
-	}
-	return string([]rune(text)[:most]) + "…"
-}
+func shorten(text string) string { return wording.Shorten(text, 40, "…") }

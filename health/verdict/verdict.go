@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/health/overview"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // Level is the severity of a [Result] or of one of its entries.
@@ -92,7 +93,7 @@ func Judge(e *Evidence) *Result {
 		parts = append(parts, entries[0].Text)
 	}
 	if len(faults) > 0 {
-		parts = append(parts, counted(len(faults), "fault needs", "faults need")+" attention")
+		parts = append(parts, wording.Count(len(faults), "fault needs", "faults need")+" attention")
 	}
 	v.Headline = strings.Join(parts, "; ")
 	switch {
@@ -148,20 +149,20 @@ func (e *Evidence) catalogEntries(faults []Entry) []Entry {
 	}
 	add(Error, "data-lost", e.Held, "The servers have lost data")
 	t := e.Totals
-	down := counted(t.Down, "service is", "services are") + " down"
+	down := wording.Count(t.Down, "service is", "services are") + " down"
 	if name := e.onlyOutage(); name != "" {
 		down = "Service " + name + " is down"
 	}
 	rest := t.Attention - t.Down
 	if rest > 0 {
-		down += ", and " + counted(rest, "more needs", "more need") + " attention"
+		down += ", and " + wording.Count(rest, "more needs", "more need") + " attention"
 	}
 	add(Error, ServiceDown, t.Down, down)
 	servers, clients := e.Servers.Total-e.Servers.Alive, e.Clients.Total-e.Clients.Alive
 	if servers == 1 && len(e.Servers.Failed) == 1 {
 		add(Error, "server-down", 1, "Server "+e.Servers.Failed[0]+" is down")
 	} else {
-		add(Error, "server-down", servers, counted(servers, "server is", "servers are")+" down")
+		add(Error, "server-down", servers, wording.Count(servers, "server is", "servers are")+" down")
 	}
 	lost := 0
 	for _, r := range e.Removed {
@@ -169,16 +170,16 @@ func (e *Evidence) catalogEntries(faults []Entry) []Entry {
 			lost++
 		}
 	}
-	add(Warning, ServiceLost, lost, counted(lost, "service has lost its", "services have lost their")+" last instance")
-	level, degraded := Warning, counted(rest, "service needs", "services need")+" attention"
+	add(Warning, ServiceLost, lost, wording.Count(lost, "service has lost its", "services have lost their")+" last instance")
+	level, degraded := Warning, wording.Count(rest, "service needs", "services need")+" attention"
 	if t.Failing > 0 {
 		level = Error
 	} else if t.Warned == 0 {
-		level, degraded = Planned, "Planned work affects "+counted(rest, "service", "services")
+		level, degraded = Planned, "Planned work affects "+wording.Count(rest, "service", "services")
 	}
 	add(level, "service-degraded", rest, degraded)
-	add(Error, "agent-down", clients, counted(clients, "agent is", "agents are")+" down")
-	add(Planned, "drain-absent", len(e.AbsentDrains), counted(len(e.AbsentDrains), "drained host or instance is", "drained hosts or instances are")+" absent")
+	add(Error, "agent-down", clients, wording.Count(clients, "agent is", "agents are")+" down")
+	add(Planned, "drain-absent", len(e.AbsentDrains), wording.Count(len(e.AbsentDrains), "drained host or instance is", "drained hosts or instances are")+" absent")
 	slices.SortStableFunc(entries, func(a, b Entry) int { return compareLevels(a.Level, b.Level) })
 	return entries
 }
@@ -216,11 +217,4 @@ func (e *Evidence) gaps(entries []Entry) []string {
 		gaps = append(gaps, fmt.Sprintf("The server that responded may have missed the changes of the last %ds.", e.LastContactSeconds))
 	}
 	return gaps
-}
-
-func counted(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
 }
