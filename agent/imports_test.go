@@ -51,6 +51,9 @@ var onlyThere = map[string][]string{
 	"github.com/prometheus":                    {"agent/process/telemetry"},
 	"github.com/hashicorp/go-metrics":          {"agent/consensus", "agent/gossip", "agent/process/telemetry"},
 	"github.com/rogpeppe/go-internal":          {"cmd/muster/internal/cli"},
+	"github.com/aws":                           {"internal/autojoin/clouds"},
+	"cloud.google.com":                         {"internal/autojoin/clouds"},
+	"golang.org/x/oauth2":                      {"internal/autojoin/clouds"},
 	"github.com/hashicorp/go-sockaddr":         {"agent/config"},
 }
 
@@ -137,6 +140,8 @@ func TestImportRules(t *testing.T) {
 		{"api/etcd", module + "api", false},
 		{"kv/new", module + "catalog", false},
 		{"kv/new", "os", false},
+		{"agent/config", module + "internal/autojoin/clouds", false},
+		{"internal/autojoin", "github.com/aws/aws-sdk-go-v2/aws", false},
 		{"agent/replica", "github.com/hashicorp/raft", false},
 	} {
 		if problem := refuse(c.pkg, c.imported); (problem == "") != c.allowed {
@@ -185,6 +190,8 @@ func refuse(pkg, imported string) string {
 			return "the order of the folders in agent is " + agentFolders
 		case own == "api" && pkg != "agent":
 			return "only package agent imports the HTTP handlers; use api/apitype"
+		case own == "internal/autojoin/clouds" && pkg != "agent":
+			return "only package agent links the libraries of the clouds; use autojoin.Clouds"
 		case slices.Contains(frontEnds, pkg) && slices.Contains(frontEnds, own):
 			return "front ends do not import each other"
 		}

@@ -1,6 +1,6 @@
 // Package autojoin resolves the discovery entries of retry_join and retry_join_wan. It queries EC2
-// and Compute Engine by itself, and runs external programs for all other entries. Entries may
-// contain credentials, so errors identify them only by their [Label].
+// and Compute Engine through [Clouds], and runs external programs for all other entries. Entries
+// may contain credentials, so errors identify them only by their [Label].
 package autojoin
 
 import (
@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -26,7 +25,7 @@ import (
 // Resolve returns the plain addresses among entries, followed by the addresses that the discovery
 // entries find. The error describes the entries that failed. The returned addresses
 // are usable even if there is an error.
-func Resolve(ctx context.Context, entries []string) (addresses []string, err error) {
+func Resolve(ctx context.Context, clouds Clouds, entries []string) (addresses []string, err error) {
 	found, errs := make([][]string, len(entries)), make([]error, len(entries))
 	slots := make(chan struct{}, maxParallel)
 	var group sync.WaitGroup
@@ -38,7 +37,7 @@ func Resolve(ctx context.Context, entries []string) (addresses []string, err err
 		slots <- struct{}{}
 		group.Go(func() {
 			defer func() { <-slots }()
-			found[i], errs[i] = lookUp(ctx, entry, nil)
+			found[i], errs[i] = LookUp(ctx, clouds, entry)
 			if errs[i] != nil {
 				errs[i] = incident.Lookup.Mark(fmt.Errorf("%s: %w", Label(entry), errs[i]))
 			}
@@ -59,15 +58,14 @@ func sample(addresses []string) []string {
 	return addresses[:maxAddresses]
 }
 
-// lookUp returns the addresses for a discovery entry. If client is not nil, it sends all requests
-// to a cloud.
-func lookUp(ctx context.Context, entry string, client *http.Client) ([]string, error) {
+// LookUp returns the addresses for one discovery entry.
+func LookUp(ctx context.Context, clouds Clouds, entry string) ([]string, error) {
 	var cloudErr error
 	if e := parseCloudEntry(entry); e != nil && e.fault != nil {
 		cloudErr = e.fault
 	} else if e != nil {
 		var found []string
-		if found, cloudErr = e.lookUp(ctx, client); cloudErr == nil || ctx.Err() != nil {
+		if found, cloudErr = e.lookUp(ctx, clouds); cloudErr == nil || ctx.Err() != nil {
 			return found, cloudErr
 		}
 	}
@@ -86,7 +84,7 @@ func lookUp(ctx context.Context, entry string, client *http.Client) ([]string, e
 
 // runProgram runs the program of a discovery entry, and returns the addresses that it prints.
 func runProgram(ctx context.Context, args []string, entry string) ([]string, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the program did not finish within %v", timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, Timeout, fmt.Errorf("the program did not finish within %v", Timeout))
 	defer cancel()
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)

@@ -5,6 +5,7 @@ package autojoin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -47,7 +48,7 @@ func TestResolve(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			standIn(t, "discover", c.script)
-			got, err := Resolve(t.Context(), []string{c.entry, "static"})
+			got, err := Resolve(t.Context(), nil, []string{c.entry, "static"})
 			if want := strings.Fields("static " + c.want); !slices.Equal(got, want) {
 				t.Errorf("got %q, want %q", got, want)
 			}
@@ -60,7 +61,7 @@ func TestResolve(t *testing.T) {
 
 func TestMissingProgram(t *testing.T) {
 	standIn(t, "other", "echo a")
-	got, err := Resolve(t.Context(), []string{"provider=test", "exec=other"})
+	got, err := Resolve(t.Context(), nil, []string{"provider=test", "exec=other"})
 	if !errors.Is(err, errNotInstalled) || !slices.Equal(got, []string{"a"}) {
 		t.Errorf("got %q, %v", got, err)
 	}
@@ -70,14 +71,14 @@ func TestHangingProgramIsKilled(t *testing.T) {
 	standIn(t, "discover", "echo a; kill -STOP $$")
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	if got, err := Resolve(ctx, []string{"provider=test"}); got != nil || !errors.Is(err, context.DeadlineExceeded) {
+	if got, err := Resolve(ctx, nil, []string{"provider=test"}); got != nil || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
 
 func TestLargeFleetIsSampled(t *testing.T) {
 	standIn(t, "discover", "i=0; while [ $i -lt 2000 ]; do echo host$((i+=1)); done")
-	if got, err := Resolve(t.Context(), []string{"provider=test", "static"}); len(got) != maxAddresses+1 || got[0] != "static" || err != nil {
+	if got, err := Resolve(t.Context(), nil, []string{"provider=test", "static"}); len(got) != maxAddresses+1 || got[0] != "static" || err != nil {
 		t.Errorf("got %d addresses, %v", len(got), err)
 	}
 }
@@ -90,6 +91,46 @@ func FuzzParse(f *testing.F) {
 		got, err := parse([]byte(before+secret+after), "provider=test key="+secret)
 		if (err == nil) == (len(got) == 0) || err != nil && strings.Contains(err.Error(), secret) {
 			t.Errorf("got %q, %v", got, err)
+		}
+	})
+}
+
+func TestCheckNamesTheKeys(t *testing.T) {
+	const ec2Entry = `provider=aws tag_key=role tag_value="registry server"`
+	for _, c := range []struct {
+		entry, want string
+		// always is set if the program "discover" cannot help either.
+		always bool
+	}{
+		{ec2Entry + " region=", "", false},
+		{`tag_value=a provider="gce"`, "", false},
+		{"provider=aws tag_key=role", `the key "tag_value" is missing or empty; the keys for this provider are tag_key, tag_value, region`, false},
+		{"provider=aws tag_key=role tag_vaule=hush", `the key "tag_value" is missing or empty, and the key "tag_vaule" is unknown`, true},
+		{"provider=gce Tag-value=hush", `the key "Tag-value" is unknown`, true},
+		{ec2Entry + " regoin=x", `the key "regoin" is unknown`, false},
+		{ec2Entry + " access_key_id=a secret_access_key= hush/1==", "the key <hidden> is unknown", false},
+		{ec2Entry + " access_key_id=hush", "must be given together", false},
+		{ec2Entry + " tag_key=hush", `the key "tag_key" is given twice`, false},
+		{"provider=aws tag_key=role tag_value=a hush", "word 4 is not KEY=VALUE", false},
+		{`provider=aws tag_key="hush`, `the value of the key "tag_key" has no closing quote`, false},
+	} {
+		for program, reports := range map[string]bool{"other": c.want != "", "discover": c.always} {
+			standIn(t, program, "")
+			err := Check(c.entry)
+			if (err != nil) != reports || (reports && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hush"))) {
+				t.Errorf("%s, with the program %s: got %v, want %q", c.entry, program, err, c.want)
+			}
+		}
+	}
+}
+
+func FuzzCloudSettings(f *testing.F) {
+	f.Add("a b", `c="d`)
+	f.Add("", "\\")
+	f.Fuzz(func(t *testing.T, value, rest string) {
+		parseCloudEntry("provider=aws " + rest)
+		if s, err := parseSettings(fmt.Sprintf(" a=%q\tb=c", value)); err != nil || s["a"] != value || s["b"] != "c" {
+			t.Errorf("%q: got %q, %v", value, s, err)
 		}
 	})
 }

@@ -1,53 +1,57 @@
 package autojoin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
 	"net/netip"
-	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/muster-sd/muster/internal/incident"
 )
 
-// errThrottled is wrapped by the error of a lookup that has exceeded the cloud's rate limit.
-var errThrottled = errors.New("the cloud is throttling the requests")
+// ErrThrottled is wrapped by the error of a lookup that has exceeded the cloud's rate limit.
+var ErrThrottled = errors.New("the cloud is throttling the requests")
 
-// cloud is a provider whose API the agent queries by itself.
-//
-// A lookup's errors must not quote the entry's secrets, nor text from a library or a response that
-// can repeat a credential.
+// Clouds queries the APIs of the providers that the agent supports by itself. Package clouds
+// implements it, so that the importers of this package do not link the providers' libraries.
+type Clouds interface {
+	// List returns an address for each running instance with the entry's tag, or "" for an instance
+	// that lacks the wanted address. The settings have passed the checks of [Check].
+	//
+	// Its errors must not quote the entry's secrets, nor text from a library or a response that can
+	// repeat a credential.
+	List(ctx context.Context, s Settings) ([]string, error)
+}
+
+// cloud describes the entries of a provider that [Clouds] can query.
 type cloud struct {
 	required, optional []string // the keys of an entry, besides "provider"
 	// check validates the values. It must not use the network or files.
-	check func(settings) error
-	// list returns an address for each running instance with the tag, or "" for an instance that
-	// lacks the wanted address. If client is not nil, it sends all requests.
-	list func(ctx context.Context, s settings, client *http.Client) ([]string, error)
+	check func(Settings) error
 }
 
-var clouds = map[string]cloud{
+var providers = map[string]cloud{
 	"aws": {
 		required: []string{"tag_key", "tag_value"},
 		optional: []string{"region", "addr_type", "endpoint", "access_key_id", "secret_access_key", "session_token"},
-		check:    checkEC2, list: listEC2,
+		check:    checkEC2,
 	},
 	"gce": {
 		required: []string{"tag_value"},
 		optional: []string{"project_name", "zone_pattern", "credentials_file"},
-		check:    checkGCE, list: listGCE,
+		check:    checkGCE,
 	},
 }
 
 // cloudEntry is a discovery entry that names one of the clouds.
 type cloudEntry struct {
 	cloud
-	settings settings
+	settings Settings
 	// fault says why the agent cannot look the entry up by itself. It is nil if the agent can.
 	fault error
 	// isMistyped is set if the entry lacks a required key, and has a misspelled key instead. The
@@ -65,7 +69,7 @@ func parseCloudEntry(entry string) *cloudEntry {
 	if err != nil {
 		provider, _ = Provider(entry)
 	}
-	c, ok := clouds[provider]
+	c, ok := providers[provider]
 	if !ok {
 		return nil
 	}
@@ -94,11 +98,11 @@ func parseCloudEntry(entry string) *cloudEntry {
 }
 
 // lookUp returns the addresses of the running instances that have the entry's tag. It returns an
-// error if there are none. e.fault must be nil. If client is not nil, it sends all requests.
-func (e *cloudEntry) lookUp(ctx context.Context, client *http.Client) ([]string, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the cloud's API and metadata service did not respond within %v", timeout))
+// error if there are none. e.fault must be nil.
+func (e *cloudEntry) lookUp(ctx context.Context, clouds Clouds) ([]string, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, Timeout, fmt.Errorf("the cloud's API and metadata service did not respond within %v", Timeout))
 	defer cancel()
-	found, err := e.list(ctx, e.settings, client)
+	found, err := clouds.List(ctx, e.settings)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, context.Cause(ctx)
@@ -119,57 +123,33 @@ func isNoIP(address string) bool {
 	return err != nil
 }
 
-// doer is the part of an HTTP client that sends a request.
-type doer interface {
-	Do(*http.Request) (*http.Response, error)
+// The values of the key addr_type.
+const (
+	PrivateIPv4 = "private_v4" // the default
+	PublicIPv4  = "public_v4"
+	PublicIPv6  = "public_v6"
+)
+
+func checkEC2(s Settings) error {
+	if !slices.Contains([]string{"", PrivateIPv4, PublicIPv4, PublicIPv6}, s["addr_type"]) {
+		return fmt.Errorf("addr_type must be %s, %s or %s, but is %.40q", PrivateIPv4, PublicIPv4, PublicIPv6, s["addr_type"])
+	}
+	if (s["access_key_id"] == "") != (s["secret_access_key"] == "") {
+		return errors.New("access_key_id and secret_access_key must be given together")
+	}
+	return nil
 }
 
-// fetch sends a request to a cloud's API, and returns the status and body of the response.
-func fetch(client doer, request *http.Request) (status int, body []byte, err error) {
-	response, err := client.Do(request)
-	if err != nil {
-		return 0, nil, fmt.Errorf("cannot reach %s: %w", request.URL.Host, withoutURL(err))
-	}
-	defer response.Body.Close()
-	body, err = io.ReadAll(io.LimitReader(response.Body, maxResponse+1))
-	switch {
-	case err != nil:
-		return 0, nil, fmt.Errorf("cannot read the response of %s: %w", request.URL.Host, err)
-	case len(body) > maxResponse:
-		return 0, nil, fmt.Errorf("the response of %s exceeds the limit of %d bytes", request.URL.Host, maxResponse)
-	}
-	return response.StatusCode, body, nil
-}
-
-// withoutURL removes the URL from an HTTP client's error, because a URL can contain credentials.
-func withoutURL(err error) error {
-	if failed, ok := errors.AsType[*url.Error](err); ok {
-		return failed.Err
-	}
+func checkGCE(s Settings) error {
+	_, err := ZonePattern(s)
 	return err
 }
 
-// isUnavailable reports whether an HTTP status means that a service is overloaded or has failed.
-func isUnavailable(status int) bool {
-	return status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
-}
-
-// errorCode returns a cloud's error code for a message, or the HTTP status if code is not a plain
-// identifier. The clouds' own messages are never shown, because they can repeat a request's
-// credentials.
-func errorCode(status int, code string) string {
-	isPlain := code != "" && len(code) <= maxErrorCode && !strings.ContainsFunc(code, func(r rune) bool { return isSeparator(r) && r != '.' && r != '_' })
-	if !isPlain {
-		return fmt.Sprint("status ", status)
+// ZonePattern returns the expression that the whole name of a zone must match.
+func ZonePattern(s Settings) (*regexp.Regexp, error) {
+	pattern, err := regexp.Compile("^(?:" + cmp.Or(s["zone_pattern"], ".*") + ")$")
+	if err != nil {
+		return nil, fmt.Errorf("zone_pattern must be a regular expression, such as us-west1-.*, but is %.60q", s["zone_pattern"])
 	}
-	return code
-}
-
-// nextPage returns an error if a paged list would never end. current is the token of the page that
-// has just been read, and next is the token in that page.
-func nextPage(current, next string) error {
-	if next == current {
-		return errors.New("the cloud's API has returned the same page twice")
-	}
-	return nil
+	return pattern, nil
 }

@@ -20,23 +20,15 @@ const warnInterval = 10 * time.Minute
 // Retry holds the settings of retry_join or retry_join_wan.
 type Retry struct {
 	Entries []string
+	Clouds  Clouds
 	// Interval is the delay between attempts. If Max is zero, the delay starts at firstRetry and
 	// grows to Interval.
 	Interval time.Duration
 	// Max limits the attempts. Zero means no limit.
 	Max int
-	// resolve replaces [Resolve] in tests.
-	resolve func(context.Context, []string) ([]string, error)
 	// Failed is called after each failed attempt that will be retried, with the delay until the
 	// retry.
 	Failed func(attempt int, delay time.Duration, err error)
-}
-
-func (r Retry) lookUp(ctx context.Context) ([]string, error) {
-	if r.resolve != nil {
-		return r.resolve(ctx, r.Entries)
-	}
-	return Resolve(ctx, r.Entries)
 }
 
 // Run resolves the entries and calls join until that reports success or ctx is done. It returns an
@@ -50,7 +42,7 @@ func (r Retry) Run(ctx context.Context, join func(attempt int, addresses []strin
 		delay = min(firstRetry, r.Interval)
 	}
 	for attempt := 1; ; attempt++ {
-		addresses, lookupErr := r.lookUp(ctx)
+		addresses, lookupErr := Resolve(ctx, r.Clouds, r.Entries)
 		joined, err := join(attempt, addresses, lookupErr)
 		switch {
 		case joined || ctx.Err() != nil:
@@ -58,7 +50,7 @@ func (r Retry) Run(ctx context.Context, join func(attempt int, addresses []strin
 		case attempt == r.Max:
 			return err
 		}
-		if errors.Is(lookupErr, errThrottled) {
+		if errors.Is(lookupErr, ErrThrottled) {
 			delay = r.Interval
 		}
 		if r.Failed(attempt, delay, err); !backoff.Sleep(ctx, delay) {
@@ -79,7 +71,7 @@ func (r Retry) Repeat(ctx context.Context, logger *slog.Logger, lost func() bool
 		if !lost() {
 			continue
 		}
-		addresses, lookupErr := r.lookUp(ctx)
+		addresses, lookupErr := Resolve(ctx, r.Clouds, r.Entries)
 		n, err := join(ctx, addresses)
 		switch err = errors.Join(lookupErr, err); {
 		case n > 0 && !lost():
@@ -90,7 +82,7 @@ func (r Retry) Repeat(ctx context.Context, logger *slog.Logger, lost func() bool
 		}
 		// All agents lose their servers at once, and share the rate limit of their cloud account. New
 		// servers need the same lookup to form their cluster.
-		if errors.Is(lookupErr, errThrottled) {
+		if errors.Is(lookupErr, ErrThrottled) {
 			backoff.Sleep(ctx, r.Interval)
 		}
 	}

@@ -8,13 +8,13 @@ import (
 	"unicode"
 )
 
-// settings holds the KEY=VALUE words of a cloud auto-join entry.
-type settings map[string]string
+// Settings holds the KEY=VALUE words of a cloud auto-join entry.
+type Settings map[string]string
 
 // parseSettings splits an entry into its settings. A value may be empty, or be in double quotes
 // with Go's escapes. The errors quote no value.
-func parseSettings(entry string) (settings, error) {
-	s := settings{}
+func parseSettings(entry string) (Settings, error) {
+	s := Settings{}
 	for entry = strings.TrimSpace(entry); entry != ""; entry = strings.TrimSpace(entry) {
 		key, rest, ok := strings.Cut(entry, "=")
 		if !ok || key == "" || strings.ContainsFunc(key, unicode.IsSpace) {

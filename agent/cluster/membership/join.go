@@ -27,6 +27,7 @@ type Joiner struct {
 	Config    *config.Config
 	Inspector *Inspector
 	WAN       *wan.Pool
+	Clouds    autojoin.Clouds
 	Logger    *slog.Logger
 	// Witness performs an operator's join of the LAN pool by calling join. Such a join ends a client
 	// agent's refusal of outdated servers. Witness is a client agent's witness.Witness, or a server's
@@ -45,7 +46,7 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 		searched(nil)
 		return nil
 	}
-	retry := autojoin.Retry{Entries: c.RetryJoin, Interval: c.RetryInterval, Max: c.RetryMax, Failed: func(attempt int, delay time.Duration, err error) {
+	retry := autojoin.Retry{Entries: c.RetryJoin, Clouds: j.Clouds, Interval: c.RetryInterval, Max: c.RetryMax, Failed: func(attempt int, delay time.Duration, err error) {
 		j.Logger.Warn("Join cluster failed, will retry", "attempt", attempt, "retry_in", delay, "error", err, incident.Join.Attr())
 	}}
 	err := retry.Run(ctx, func(_ int, addresses []string, lookupErr error) (bool, error) {
@@ -81,7 +82,7 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 // StayJoined joins the retry_join addresses again whenever the agent has lost contact with the
 // servers, until ctx is canceled.
 func (j *Joiner) StayJoined(ctx context.Context) error {
-	retry := autojoin.Retry{Entries: j.Config.RetryJoin, Interval: j.Config.RetryInterval}
+	retry := autojoin.Retry{Entries: j.Config.RetryJoin, Clouds: j.Clouds, Interval: j.Config.RetryInterval}
 	retry.Repeat(ctx, j.Logger, j.lostServers, j.Inspector.Members.Rejoin)
 	return nil
 }

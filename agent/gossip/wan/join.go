@@ -50,7 +50,7 @@ func (p *Pool) retryJoin(ctx context.Context) error {
 	if len(c.RetryJoinWAN) == 0 {
 		return nil
 	}
-	retry := autojoin.Retry{Entries: c.RetryJoinWAN, Interval: c.WAN.RetryInterval, Max: c.WAN.RetryMax, Failed: func(attempt int, delay time.Duration, err error) {
+	retry := autojoin.Retry{Entries: c.RetryJoinWAN, Clouds: p.clouds, Interval: c.WAN.RetryInterval, Max: c.WAN.RetryMax, Failed: func(attempt int, delay time.Duration, err error) {
 		p.logger.Warn("cannot join the WAN pool; will retry", "attempt", attempt, "retry_in", delay, "error", err, incident.WAN.Begins(""))
 	}}
 	err := retry.Run(ctx, func(attempt int, addresses []string, lookupErr error) (bool, error) {
@@ -70,7 +70,7 @@ func (p *Pool) retryJoin(ctx context.Context) error {
 // stayJoined joins the retry_join_wan addresses again while some datacenter is unreachable, because
 // its servers may have new addresses.
 func (p *Pool) stayJoined(ctx context.Context) {
-	retry := autojoin.Retry{Entries: p.config.RetryJoinWAN, Interval: p.config.WAN.RetryInterval}
+	retry := autojoin.Retry{Entries: p.config.RetryJoinWAN, Clouds: p.clouds, Interval: p.config.WAN.RetryInterval}
 	retry.Repeat(ctx, p.logger, p.gossip.MissesDatacenter, p.gossip.Rejoin)
 }
 

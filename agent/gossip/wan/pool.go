@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/internal/autojoin"
 )
 
 // Config holds the dependencies of a [Pool].
@@ -24,6 +25,7 @@ type Config struct {
 	Agent *config.Config
 	// LAN is the agent's own pool. It supplies the tags, the keyring and the local servers.
 	LAN    *gossip.Pool
+	Clouds autojoin.Clouds
 	Logger *slog.Logger
 	// Filter and Reconnect let tests inject network faults and override reconnectInterval.
 	Filter    gossip.Filter
@@ -35,6 +37,7 @@ type Config struct {
 type Pool struct {
 	config    *config.Config
 	lan       *gossip.Pool
+	clouds    autojoin.Clouds
 	logger    *slog.Logger
 	reconnect time.Duration
 
@@ -60,7 +63,7 @@ type Pool struct {
 // would otherwise be unknown for a while, and a rotation of the gossip key would skip them.
 func Open(cfg Config) (*Pool, error) {
 	c := cfg.Agent
-	p := &Pool{config: c, lan: cfg.LAN, logger: cfg.Logger, reconnect: cmp.Or(cfg.Reconnect, reconnectInterval), current: &view{}}
+	p := &Pool{config: c, lan: cfg.LAN, clouds: cfg.Clouds, logger: cfg.Logger, reconnect: cmp.Or(cfg.Reconnect, reconnectInterval), current: &view{}}
 	switch {
 	case !c.Server:
 		p.err = errors.New("Must be a server to join WAN cluster")

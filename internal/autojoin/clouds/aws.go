@@ -1,4 +1,4 @@
-package autojoin
+package clouds
 
 import (
 	"context"
@@ -20,6 +20,7 @@ import (
 	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/logging"
 
+	"github.com/muster-sd/muster/internal/autojoin"
 	"github.com/muster-sd/muster/internal/incident"
 )
 
@@ -35,14 +36,14 @@ type awsAccount struct {
 //
 // The library's errors are not quoted. They can contain the lines of a credentials file, or the
 // output of a program that prints credentials. Such a program inherits the agent's standard error.
-func openAWSAccount(ctx context.Context, s settings, client *http.Client) (*awsAccount, error) {
+func openAWSAccount(ctx context.Context, s autojoin.Settings, client *http.Client) (*awsAccount, error) {
 	options := []func(*config.LoadOptions) error{config.WithRegion(s["region"]), config.WithLogger(logging.Nop{})}
 	if id := s["access_key_id"]; id != "" {
 		options = append(options, config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(id, s["secret_access_key"], s["session_token"])))
 	}
 	// The library fetches credentials without the context, so only the client's timeout ends a
 	// request that hangs.
-	var sender aws.HTTPClient = awshttp.NewBuildableClient().WithTimeout(timeout)
+	var sender aws.HTTPClient = awshttp.NewBuildableClient().WithTimeout(autojoin.Timeout)
 	if client != nil {
 		sender = client
 	}
@@ -114,7 +115,7 @@ type responseError interface {
 }
 
 // ec2Endpoint returns the URL of EC2's API. given is the endpoint in the entry, which takes
-// precedence over AWS's settings. Without either, the URL follows from the region.
+// precedence over AWS's autojoin.Settings. Without either, the URL follows from the region.
 func ec2Endpoint(ctx context.Context, given string, c aws.Config) (string, error) {
 	if given == "" {
 		given = configuredEndpoint(ctx, c)

@@ -1,4 +1,4 @@
-package autojoin
+package clouds
 
 import (
 	"cmp"
@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,28 +17,12 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
+	"github.com/muster-sd/muster/internal/autojoin"
 	"github.com/muster-sd/muster/internal/incident"
 )
 
 // ec2Version is the version of EC2's Query API that the requests and responses follow.
 const ec2Version = "2016-11-15"
-
-// The values of the key addr_type.
-const (
-	privateIPv4 = "private_v4" // the default
-	publicIPv4  = "public_v4"
-	publicIPv6  = "public_v6"
-)
-
-func checkEC2(s settings) error {
-	if !slices.Contains([]string{"", privateIPv4, publicIPv4, publicIPv6}, s["addr_type"]) {
-		return fmt.Errorf("addr_type must be %s, %s or %s, but is %.40q", privateIPv4, publicIPv4, publicIPv6, s["addr_type"])
-	}
-	if (s["access_key_id"] == "") != (s["secret_access_key"] == "") {
-		return errors.New("access_key_id and secret_access_key must be given together")
-	}
-	return nil
-}
 
 // ec2Page is the part of a response to DescribeInstances that the lookup needs.
 type ec2Page struct {
@@ -58,9 +41,9 @@ type ec2Instance struct {
 // addresses returns the instance's addresses of a type, or one empty string if it has none.
 func (in *ec2Instance) addresses(addrType string) []string {
 	switch {
-	case addrType == publicIPv4:
+	case addrType == autojoin.PublicIPv4:
 		return []string{in.PublicIPv4}
-	case addrType != publicIPv6:
+	case addrType != autojoin.PublicIPv6:
 		return []string{in.PrivateIPv4}
 	case len(in.IPv6) == 0:
 		return []string{""}
@@ -68,9 +51,9 @@ func (in *ec2Instance) addresses(addrType string) []string {
 	return in.IPv6
 }
 
-// listEC2 implements [cloud.list] for EC2. It builds the request by itself, because AWS's client
+// listEC2 implements [API.List] for EC2. It builds the request by itself, because AWS's client
 // for EC2 would be larger than the rest of the binary.
-func listEC2(ctx context.Context, s settings, client *http.Client) ([]string, error) {
+func listEC2(ctx context.Context, s autojoin.Settings, client *http.Client) ([]string, error) {
 	account, err := openAWSAccount(ctx, s, client)
 	if err != nil {
 		return nil, err
@@ -145,7 +128,7 @@ func ec2Error(status int, body []byte, keys aws.Credentials) error {
 	case "AuthFailure", "InvalidClientTokenId", "SignatureDoesNotMatch":
 		return incident.CloudCredentials.Mark(fmt.Errorf("EC2 rejects the credentials from %s; check them, the region and this host's clock (%s)", keys.Source, code))
 	case "RequestLimitExceeded", "Throttling":
-		return fmt.Errorf("%w of the account (%s)", errThrottled, code)
+		return fmt.Errorf("%w of the account (%s)", autojoin.ErrThrottled, code)
 	}
 	return fmt.Errorf("EC2 has responded with an error (%s)", code)
 }

@@ -1,4 +1,4 @@
-package autojoin
+package clouds
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-sd/muster/internal/autojoin"
 	"github.com/muster-sd/muster/internal/incident"
 )
 
@@ -25,20 +26,6 @@ const (
 	// can be large, and can contain secrets.
 	gceFields = "nextPageToken,unreachables,items/*/warning/code,items/*/instances(status,tags/items,networkInterfaces/networkIP)"
 )
-
-func checkGCE(s settings) error {
-	_, err := zonePattern(s)
-	return err
-}
-
-// zonePattern returns the expression that the whole name of a zone must match.
-func zonePattern(s settings) (*regexp.Regexp, error) {
-	pattern, err := regexp.Compile("^(?:" + cmp.Or(s["zone_pattern"], ".*") + ")$")
-	if err != nil {
-		return nil, fmt.Errorf("zone_pattern must be a regular expression, such as us-west1-.*, but is %.60q", s["zone_pattern"])
-	}
-	return pattern, nil
-}
 
 // gcePage is the part of an aggregated list of instances that the lookup needs.
 type gcePage struct {
@@ -76,9 +63,9 @@ func (in *gceInstance) address() string {
 	return in.NetworkInterfaces[0].NetworkIP
 }
 
-// listGCE implements [cloud.list] for Compute Engine, where the tag is a network tag.
-func listGCE(ctx context.Context, s settings, client *http.Client) ([]string, error) {
-	zones, err := zonePattern(s)
+// listGCE implements [API.List] for Compute Engine, where the tag is a network tag.
+func listGCE(ctx context.Context, s autojoin.Settings, client *http.Client) ([]string, error) {
+	zones, err := autojoin.ZonePattern(s)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +140,7 @@ func gceError(status int, body []byte, project string) error {
 	code := errorCode(status, reason)
 	switch {
 	case status == http.StatusTooManyRequests, reason == "rateLimitExceeded", reason == "userRateLimitExceeded":
-		return fmt.Errorf("%w of the project (%s)", errThrottled, code)
+		return fmt.Errorf("%w of the project (%s)", autojoin.ErrThrottled, code)
 	case status == http.StatusUnauthorized:
 		return incident.CloudCredentials.Mark(fmt.Errorf("the credentials have expired, or Compute Engine rejects them (%s)", code))
 	case reason == "accessNotConfigured":

@@ -1,6 +1,6 @@
 //go:build unix
 
-package autojoin
+package clouds
 
 import (
 	"context"
@@ -23,7 +23,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/internal/autojoin"
 	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/testenv/exectest"
 )
 
 // fakeCloud responds in memory to all requests of a lookup, so no test can reach a real cloud or
@@ -100,13 +102,22 @@ func isolateClouds(t *testing.T) {
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(home, "credentials"))
 }
 
+// standIn makes a script the only program on PATH, so that no test reaches a real provider.
+func standIn(t *testing.T, name, script string) {
+	t.Helper()
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	t.Setenv("SHELL", "/bin/sh")
+	exectest.WriteFile(t, filepath.Join(dir, name), "#!/bin/sh\n"+script, 0o700)
+}
+
 func (c *fakeCloud) lookUp(t *testing.T, entry string) (string, error) {
 	t.Helper()
-	found, err := lookUp(t.Context(), entry, &http.Client{Transport: c})
+	found, err := autojoin.LookUp(t.Context(), API{&http.Client{Transport: c}}, entry)
 	if strings.Contains(fmt.Sprint(err), "hush") {
 		t.Errorf("the error reveals a secret: %v", err)
 	}
-	return strings.Join(sample(found), " "), err
+	return strings.Join(slices.Compact(slices.Sorted(slices.Values(found))), " "), err
 }
 
 // cloudCase is a lookup and its result. want holds the addresses, or part of the error.
@@ -251,7 +262,7 @@ func TestAWSProfilesRevealNoSecret(t *testing.T) {
 	}
 	for profile, want := range map[string]string{"broken": "credential_process has failed", "absent": `the AWS profile "absent" does not exist`} {
 		t.Setenv("AWS_PROFILE", profile)
-		_, err := parseCloudEntry(ec2Entry).lookUp(t.Context(), &http.Client{Transport: new(fakeCloud)})
+		_, err := API{&http.Client{Transport: new(fakeCloud)}}.List(t.Context(), autojoin.Settings{"provider": "aws"})
 		if text := fmt.Sprint(err); !strings.Contains(text, want) || strings.Contains(text, "hush") {
 			t.Errorf("%s: got %v", profile, err)
 		}
@@ -304,7 +315,7 @@ func TestFailuresOfAWSCredentialServices(t *testing.T) {
 				t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", token)
 			}
 			synctest.Test(t, func(t *testing.T) { // the library pauses between its attempts
-				_, err := lookUp(t.Context(), ec2Entry+" region=eu-north-1", &http.Client{Transport: &c.service})
+				_, err := autojoin.LookUp(t.Context(), API{&http.Client{Transport: &c.service}}, ec2Entry+" region=eu-north-1")
 				if text := fmt.Sprint(err); !strings.Contains(text, c.want) || strings.Contains(text, "hush") || incident.Of(err) != c.kind || c.service.calls == 0 {
 					t.Errorf("got %v of the kind %q after %d requests; want %q of the kind %q", err, incident.Of(err), c.service.calls, c.want, c.kind)
 				}
@@ -318,7 +329,7 @@ func TestOutageOfTheMetadataServiceIsNotBlamedOnCredentials(t *testing.T) {
 		for status, want := range map[int]string{0: "metadata service is unreachable", 503: "is unavailable (status 503)"} {
 			isolateClouds(t)
 			synctest.Test(t, func(t *testing.T) { // the libraries pause between their attempts
-				_, err := lookUp(t.Context(), entry, &http.Client{Transport: &credentialService{status: status}})
+				_, err := autojoin.LookUp(t.Context(), API{&http.Client{Transport: &credentialService{status: status}}}, entry)
 				if !strings.Contains(fmt.Sprint(err), want) || incident.Of(err) != "" {
 					t.Errorf("%s: got %v of the kind %q, want %q", entry, err, incident.Of(err), want)
 				}
@@ -327,27 +338,38 @@ func TestOutageOfTheMetadataServiceIsNotBlamedOnCredentials(t *testing.T) {
 	}
 }
 
+// failingCloud counts the lookups, and fails each of them.
+type failingCloud struct {
+	err     error
+	lookups int
+}
+
+func (c *failingCloud) List(context.Context, autojoin.Settings) ([]string, error) {
+	c.lookups++
+	return nil, c.err
+}
+
 func TestThrottledAgentAsksOncePerInterval(t *testing.T) {
 	isolateClouds(t)
 	_, ofEC2 := (&fakeCloud{pages: ec2Failure(503, "RequestLimitExceeded")}).lookUp(t, ec2Entry)
 	_, ofGCE := (&fakeCloud{pages: gceFailure(403, "rateLimitExceeded")}).lookUp(t, gceEntry)
 	for failure, throttled := range map[error]bool{ofEC2: true, ofGCE: true, errors.New("unreachable"): false} {
-		for name, run := range map[string]func(context.Context, Retry){
-			"at the start": func(ctx context.Context, r Retry) {
+		for name, run := range map[string]func(context.Context, autojoin.Retry){
+			"at the start": func(ctx context.Context, r autojoin.Retry) {
 				r.Run(ctx, func(_ int, _ []string, err error) (bool, error) { return false, err })
 			},
-			"after a loss": func(ctx context.Context, r Retry) {
+			"after a loss": func(ctx context.Context, r autojoin.Retry) {
 				r.Repeat(ctx, slog.New(slog.DiscardHandler), func() bool { return true }, func(context.Context, []string) (int, error) { return 0, nil })
 			},
 		} {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute-1)
 				defer cancel()
-				lookups := 0
-				run(ctx, Retry{Entries: []string{"entry"}, Interval: 30 * time.Second, Failed: func(int, time.Duration, error) {},
-					resolve: func(context.Context, []string) ([]string, error) { lookups++; return nil, failure }})
-				if (lookups <= 10) != throttled || lookups < 5 {
-					t.Errorf("%s, with %v: %d lookups in ten intervals", name, failure, lookups)
+				cloud := &failingCloud{err: failure}
+				run(ctx, autojoin.Retry{Entries: []string{ec2Entry}, Interval: 30 * time.Second, Failed: func(int, time.Duration, error) {},
+					Clouds: cloud})
+				if (cloud.lookups <= 10) != throttled || cloud.lookups < 5 {
+					t.Errorf("%s, with %v: %d lookups in ten intervals", name, failure, cloud.lookups)
 				}
 			})
 		}
@@ -459,7 +481,7 @@ func TestCloudLookupHasADeadline(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			_, err := (&fakeCloud{pages: []string{"hang"}}).lookUp(t, entry)
-			if err == nil || !strings.Contains(err.Error(), "did not respond within 30s") || time.Since(began) != timeout {
+			if err == nil || !strings.Contains(err.Error(), "did not respond within 30s") || time.Since(began) != autojoin.Timeout {
 				t.Errorf("%s: got %v after %v", entry, err, time.Since(began))
 			}
 		})
@@ -484,8 +506,8 @@ func TestProgramTakesOverFromTheCloudLookup(t *testing.T) {
 		{"exec=discover " + ec2Entry, "", "10.7.7.7", 0},
 	} {
 		cloud := &fakeCloud{pages: []string{c.page}}
-		if got, err := cloud.lookUp(t, c.entry); got != c.want || len(cloud.requests) != c.requests || errors.Join(err, Check(c.entry)) != nil {
-			t.Errorf("%s: got %q, %v after %d requests, and the check says %v", c.entry, got, err, len(cloud.requests), Check(c.entry))
+		if got, err := cloud.lookUp(t, c.entry); got != c.want || len(cloud.requests) != c.requests || errors.Join(err, autojoin.Check(c.entry)) != nil {
+			t.Errorf("%s: got %q, %v after %d requests, and the check says %v", c.entry, got, err, len(cloud.requests), autojoin.Check(c.entry))
 		}
 	}
 	standIn(t, "discover", "exit 3")
@@ -493,43 +515,4 @@ func TestProgramTakesOverFromTheCloudLookup(t *testing.T) {
 	if !incident.NoInstance.In(err) || !strings.Contains(err.Error(), "status 3") {
 		t.Errorf("if both fail: %v", err)
 	}
-}
-
-func TestCheckNamesTheKeys(t *testing.T) {
-	for _, c := range []struct {
-		entry, want string
-		// always is set if the program "discover" cannot help either.
-		always bool
-	}{
-		{ec2Entry + " region=", "", false},
-		{`tag_value=a provider="gce"`, "", false},
-		{"provider=aws tag_key=role", `the key "tag_value" is missing or empty; the keys for this provider are tag_key, tag_value, region`, false},
-		{"provider=aws tag_key=role tag_vaule=hush", `the key "tag_value" is missing or empty, and the key "tag_vaule" is unknown`, true},
-		{"provider=gce Tag-value=hush", `the key "Tag-value" is unknown`, true},
-		{ec2Entry + " regoin=x", `the key "regoin" is unknown`, false},
-		{ec2Entry + " access_key_id=a secret_access_key= hush/1==", "the key <hidden> is unknown", false},
-		{ec2Entry + " access_key_id=hush", "must be given together", false},
-		{ec2Entry + " tag_key=hush", `the key "tag_key" is given twice`, false},
-		{"provider=aws tag_key=role tag_value=a hush", "word 4 is not KEY=VALUE", false},
-		{`provider=aws tag_key="hush`, `the value of the key "tag_key" has no closing quote`, false},
-	} {
-		for program, reports := range map[string]bool{"other": c.want != "", "discover": c.always} {
-			standIn(t, program, "")
-			err := Check(c.entry)
-			if (err != nil) != reports || (reports && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hush"))) {
-				t.Errorf("%s, with the program %s: got %v, want %q", c.entry, program, err, c.want)
-			}
-		}
-	}
-}
-
-func FuzzCloudSettings(f *testing.F) {
-	f.Add("a b", `c="d`)
-	f.Add("", "\\")
-	f.Fuzz(func(t *testing.T, value, rest string) {
-		parseCloudEntry("provider=aws " + rest)
-		if s, err := parseSettings(fmt.Sprintf(" a=%q\tb=c", value)); err != nil || s["a"] != value || s["b"] != "c" {
-			t.Errorf("%q: got %q, %v", value, s, err)
-		}
-	})
 }

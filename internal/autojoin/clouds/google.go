@@ -1,4 +1,4 @@
-package autojoin
+package clouds
 
 import (
 	"cmp"
@@ -17,6 +17,7 @@ import (
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/google"
 
+	"github.com/muster-sd/muster/internal/autojoin"
 	"github.com/muster-sd/muster/internal/incident"
 	"github.com/muster-sd/muster/internal/text/charset"
 )
@@ -40,7 +41,7 @@ type googleAccount struct {
 // It does not call [google.FindDefaultCredentials]. If the metadata service is unreachable at the
 // first call, as it can be during a boot, that function never tries the service again. It also
 // ignores the deadline.
-func openGoogleAccount(ctx context.Context, s settings, client *http.Client) (*googleAccount, error) {
+func openGoogleAccount(ctx context.Context, s autojoin.Settings, client *http.Client) (*googleAccount, error) {
 	a := &googleAccount{client: cmp.Or(client, http.DefaultClient)}
 	instance := metadata.NewClient(client) // without a client, it bypasses any proxy
 	var err error
@@ -70,7 +71,7 @@ func openGoogleAccount(ctx context.Context, s settings, client *http.Client) (*g
 }
 
 // googleCredentialsFile returns the path of the credentials, or "" to use those of the instance.
-func googleCredentialsFile(s settings) string {
+func googleCredentialsFile(s autojoin.Settings) string {
 	if path := cmp.Or(s["credentials_file"], os.Getenv("GOOGLE_APPLICATION_CREDENTIALS")); path != "" {
 		return path
 	}
