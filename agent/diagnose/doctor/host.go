@@ -93,9 +93,6 @@ func (p *Prober) probeDiskWait(found []Fault) []Fault {
 
 // probeLogs reports the log destinations that have stalled.
 func (p *Prober) probeLogs() []Fault {
-	if p.StalledLogs == nil {
-		return nil
-	}
 	names := p.StalledLogs()
 	if len(names) == 0 {
 		return nil
@@ -114,7 +111,7 @@ func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
 		info, err := os.Stat(path)
 		return err == nil && !info.Mode().IsRegular()
 	}
-	if p.Load == nil || (len(running.Files) == 0 && !running.HasTemplates()) || slices.ContainsFunc(running.Files, isStream) {
+	if (len(running.Files) == 0 && !running.HasTemplates()) || slices.ContainsFunc(running.Files, isStream) {
 		return running, nil
 	}
 	next, err := p.Load()

@@ -49,7 +49,7 @@ type XDSServer interface {
 // Prober describes an agent, and tests its own host and its links to other members.
 type Prober struct {
 	// Started is the configuration with which the agent started. Load reads the configuration files
-	// again, and is nil if the agent does not support reloads.
+	// again.
 	Started *config.Config
 	Running *config.Running
 	Load    func() (*config.Config, error)
@@ -82,7 +82,7 @@ type Prober struct {
 	Containers *containers.Source
 	Audit      *audit.Log
 
-	// StalledLogs returns the names of the log destinations that do not keep up. It may be nil.
+	// StalledLogs returns the names of the log destinations that do not keep up.
 	StalledLogs func() []string
 
 	// HadAddress is set if the advertised address belonged to this host when the agent started; see

@@ -19,7 +19,7 @@ import (
 func TestStalledLogsAreNamed(t *testing.T) {
 	var stalled []string
 	p := &Prober{StalledLogs: func() []string { return stalled }}
-	if faults := append(p.probeLogs(), new(Prober).probeLogs()...); len(faults) > 0 {
+	if faults := p.probeLogs(); len(faults) > 0 {
 		t.Errorf("without a stall: %+v", faults)
 	}
 	stalled = []string{"standard output", "log_file"}
