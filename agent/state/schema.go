@@ -115,6 +115,11 @@ func (x *specIndex[S]) of(value any) *S { return x.byType[reflect.TypeOf(value)]
 func newOf[T any]() any { return new(T) }
 
 // erase adapts a function of *T to an untyped argument. A nil function stays nil.
+//
+// Each declaration of an operation calls erase for many fields. Inlining would compile the closure
+// again for each of those calls.
+//
+//go:noinline
 func erase[T, R any](f func(*T) R) func(any) R {
 	if f == nil {
 		return nil
@@ -123,6 +128,8 @@ func erase[T, R any](f func(*T) R) func(any) R {
 }
 
 // eraseWithView is like [erase], for a function that also takes a view.
+//
+//go:noinline
 func eraseWithView[T, R any](f func(*View, *T) R) func(*View, any) R {
 	if f == nil {
 		return nil

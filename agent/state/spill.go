@@ -21,7 +21,7 @@ type spiller struct {
 }
 
 type spillFile struct {
-	*os.File
+	disk *os.File
 	size int64
 }
 
@@ -47,11 +47,11 @@ func (m *Machine) spill(row any) {
 			return
 		}
 		_ = os.Remove(created.Name()) // fails on Windows, while the file is open
-		file = &spillFile{File: created}
+		file = &spillFile{disk: created}
 		runtime.AddCleanup(file, func(f *os.File) { _, _ = f.Close(), os.Remove(f.Name()) }, created)
 		m.spiller.current = weak.Make(file)
 	}
-	if n, err := file.WriteAt(part.Data, file.size); err == nil {
+	if n, err := file.disk.WriteAt(part.Data, file.size); err == nil {
 		part.Data, part.spilled = nil, &spilledData{file, file.size, int64(n)}
 		file.size += int64(n)
 	}
@@ -65,7 +65,7 @@ func (p *RestorePart) withData() *RestorePart {
 		return p
 	}
 	data := make([]byte, p.spilled.size)
-	if _, err := p.spilled.file.ReadAt(data, p.spilled.offset); err != nil {
+	if _, err := p.spilled.file.disk.ReadAt(data, p.spilled.offset); err != nil {
 		panic(fmt.Sprintf("state: cannot read part %d of a restore from its temporary file: %v", p.Number, err))
 	}
 	runtime.KeepAlive(p)
