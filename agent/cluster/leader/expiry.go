@@ -21,7 +21,7 @@ const sessionTTLs = 2
 // messages.
 func expire[K comparable](ctx context.Context, d *Deps, t *deadline.Tracker[K], what string,
 	all func(*state.View, *mvcc.Watch) iter.Seq2[K, time.Duration], end func([]K) error) {
-	t.Run(ctx, deadline.Source[K]{
+	deadline.Run(ctx, t, deadline.Source[K]{
 		All: func(w *mvcc.Watch) iter.Seq2[K, time.Duration] {
 			view := d.Machine.View()
 			w.Add(view.Gone())

@@ -117,19 +117,19 @@ func (t *Timers) Run(ctx context.Context) {
 func (n *nodeTimers) start(ctx context.Context, tasks *sync.WaitGroup) {
 	ctx, n.stop = context.WithCancel(ctx)
 	tasks.Go(func() {
-		n.members.Run(ctx, deadline.Source[shared.Member]{
+		deadline.Run(ctx, &n.members, deadline.Source[shared.Member]{
 			All: n.allMembers, Expire: n.expireMembers, Serving: n.Raft.Leading, What: "members of a shared node", Logger: n.Logger,
 		})
 	})
 	tasks.Go(func() {
 		changes := n.changedTimers(false, func(*state.View, *mvcc.Watch) {})
-		n.ttls.Run(ctx, deadline.Source[shared.Timer]{
+		deadline.Run(ctx, &n.ttls, deadline.Source[shared.Timer]{
 			Changes: changes, Expire: n.expireTimers, Serving: n.acceptsReports, What: "TTLs of shared checks", Logger: n.Logger,
 		})
 	})
 	tasks.Go(func() {
 		pause := n.newRemovalPause()
-		n.removals.Run(ctx, deadline.Source[shared.Timer]{
+		deadline.Run(ctx, &n.removals, deadline.Source[shared.Timer]{
 			Changes: n.changedTimers(true, pause.update), Expire: n.expireTimers, What: "instances of a shared node", Logger: n.Logger,
 			Serving: func() bool { return n.acceptsReports() && !pause.active() },
 		})

@@ -112,9 +112,14 @@ func (t *Tracker[K]) Len() int {
 	return len(t.entries)
 }
 
+// runner has the methods of a [Tracker] that only [Run] needs. Every package that can reach a
+// generic type through a struct field compiles all of that type's methods again.
+type runner[K comparable] struct{ *Tracker[K] }
+
 // Run gives every key its full TTL, and then expires keys until ctx is done. ctx must end with the
 // leadership term.
-func (t *Tracker[K]) Run(ctx context.Context, s Source[K]) {
+func Run[K comparable](ctx context.Context, tracker *Tracker[K], s Source[K]) {
+	t := runner[K]{tracker}
 	t.reset(ctx, s.Serving)
 	defer t.reset(ctx, s.Serving)
 	var tasks sync.WaitGroup
@@ -151,7 +156,7 @@ func (t *Tracker[K]) Run(ctx context.Context, s Source[K]) {
 
 // propose calls s.Expire for each batch of keys. It retries after an error until the leadership
 // term ends.
-func (t *Tracker[K]) propose(ctx context.Context, s Source[K], batches <-chan []K) {
+func (t runner[K]) propose(ctx context.Context, s Source[K], batches <-chan []K) {
 	for batch := range batches {
 		for keys := range slices.Chunk(batch, maxBatch) {
 			for attempt := 0; ctx.Err() == nil; attempt++ {
@@ -170,7 +175,7 @@ func (t *Tracker[K]) propose(ctx context.Context, s Source[K], batches <-chan []
 
 // forget stops tracking keys once the command that removes them from the table has been applied. It
 // also triggers a new scan of the table.
-func (t *Tracker[K]) forget(keys []K) {
+func (t runner[K]) forget(keys []K) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, key := range keys {
@@ -183,7 +188,7 @@ func (t *Tracker[K]) forget(keys []K) {
 // watch scans the table whenever it changes. The tracker is not told about each new object instead.
 // Such a notification would miss the objects that a snapshot restore brings back, and those whose
 // creator gave up before the write had finished.
-func (t *Tracker[K]) watch(ctx context.Context, s Source[K], added chan<- struct{}) {
+func (t runner[K]) watch(ctx context.Context, s Source[K], added chan<- struct{}) {
 	var w mvcc.Watch
 	defer w.Reset()
 	for {
@@ -202,9 +207,9 @@ func (t *Tracker[K]) watch(ctx context.Context, s Source[K], added chan<- struct
 }
 
 // scan starts the TTLs of new keys, forgets removed keys, and returns the number of keys. It keeps
-// an expiring key until [Tracker.propose] has finished with it, so that the key cannot be renewed
+// an expiring key until [runner.propose] has finished with it, so that the key cannot be renewed
 // in the meantime.
-func (t *Tracker[K]) scan(s Source[K], w *mvcc.Watch) int {
+func (t runner[K]) scan(s Source[K], w *mvcc.Watch) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.scans++
@@ -225,7 +230,7 @@ func (t *Tracker[K]) scan(s Source[K], w *mvcc.Watch) int {
 }
 
 // update is like scan, but takes only the keys that were added or removed; see [Source.Changes].
-func (t *Tracker[K]) update(changes iter.Seq2[K, time.Duration]) {
+func (t runner[K]) update(changes iter.Seq2[K, time.Duration]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.clock.now()
@@ -241,7 +246,7 @@ func (t *Tracker[K]) update(changes iter.Seq2[K, time.Duration]) {
 
 // advance marks the keys whose deadline has passed as expiring, and returns them. It also returns
 // the time until it should be called again, or zero if no deadline remains.
-func (t *Tracker[K]) advance() (due []K, next time.Duration) {
+func (t runner[K]) advance() (due []K, next time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.clock.now()
@@ -271,7 +276,7 @@ func (t *Tracker[K]) track(key K, deadline time.Duration) *entry[K] {
 
 func (t *Tracker[K]) running() bool { return t.term != nil && t.term.Err() == nil }
 
-func (t *Tracker[K]) reset(term context.Context, serving func() bool) {
+func (t runner[K]) reset(term context.Context, serving func() bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.term, t.entries, t.queue = term, map[K]*entry[K]{}, nil

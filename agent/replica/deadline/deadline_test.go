@@ -70,7 +70,7 @@ func (b *table) expire(_ context.Context, keys []int) error {
 
 func (b *table) lead() {
 	ctx, cancel := context.WithCancel(b.t.Context())
-	go b.Run(ctx, Source[int]{All: b.all, Expire: b.expire, Serving: func() bool { return !b.lapsed.Load() }, Logger: slog.New(slog.DiscardHandler)})
+	go Run(ctx, &b.Tracker, Source[int]{All: b.all, Expire: b.expire, Serving: func() bool { return !b.lapsed.Load() }, Logger: slog.New(slog.DiscardHandler)})
 	b.resign = func() { cancel(); synctest.Wait() }
 }
 
@@ -179,7 +179,7 @@ func TestTracker(t *testing.T) {
 
 func TestTrackerAppliesChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var tracker Tracker[string]
+		tracker := runner[string]{new(Tracker[string])}
 		tracker.reset(t.Context(), func() bool { return true })
 		expect := func(after time.Duration, want ...string) {
 			t.Helper()
