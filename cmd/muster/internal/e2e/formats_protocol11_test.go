@@ -95,8 +95,8 @@ func (s drainedService) use(t *testing.T, p *proctest.Agent) {
 const recordedCheckAddress = "127.0.0.1:11444"
 
 // startCheckTarget serves HTTP at recordedCheckAddress. Call it after starting the Kubernetes stub:
-// only one test at a time can hold the stub's fixed port, so no other test is then using this
-// address.
+// only one process at a time can hold the stub's fixed port, so no other process is then using
+// this address.
 func startCheckTarget(t *testing.T, recording bool) {
 	t.Helper()
 	listener, err := net.Listen("tcp", recordedCheckAddress)

@@ -220,6 +220,9 @@ const (
 // TestFormats opens the data directories and the snapshot file that each release wrote.
 func TestFormats(t *testing.T) {
 	t.Parallel()
+	// The recordings name the addresses of these servers, which keep no state.
+	startKubernetesStub(t, recordedKubernetesAddress)
+	startCheckTarget(t, false)
 	t.Run("testdata", func(t *testing.T) {
 		for _, r := range releases(t) {
 			t.Run(r.commit, func(t *testing.T) {
@@ -255,20 +258,14 @@ func openRecorded(t *testing.T, folder string) {
 	// Releases up to 0.4 did not scale the warning weight with the weight of a traffic policy.
 	text = regexp.MustCompile(`("Passing": *95,\s*"Warning": *)1\b`).ReplaceAll(text, []byte("${1}95"))
 	want := clitest.DecodeJSON[recorded](t, string(text))
-	// Recordings that need the fixed address of the Kubernetes stub run one after the other. If
-	// they waited for the address in parallel, they could use up the slots for parallel tests,
-	// which the subtests of the address's holder need.
-	if !want.hasProtocol8() {
-		t.Parallel()
-	} else {
-		startKubernetesStub(t, recordedKubernetesAddress)
+	t.Parallel()
+	if want.hasProtocol8() {
 		t.Run("restored server", func(t *testing.T) {
 			t.Parallel()
 			openRestored(t, folder, want)
 		})
 	}
 	if want.hasProtocol11() {
-		startCheckTarget(t, false)
 		t.Run("prepared directory", func(t *testing.T) {
 			t.Parallel()
 			openPrepared(t, unpackedSettings(t, filepath.Join(folder, "prepared.tar.gz"), restorer, true), want)
