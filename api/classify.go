@@ -67,12 +67,12 @@ func newRecentLocks() recentLocks {
 }
 
 func (l recentLocks) add(key string) {
-	l.hashes.Put(l.hash(key, false), struct{}{}, 0)
-	l.hashes.Put(l.hash(key[:strings.LastIndexByte(key, '/')+1], true), struct{}{}, 0)
+	cache.Put(l.hashes, l.hash(key, false), struct{}{}, 0)
+	cache.Put(l.hashes, l.hash(key[:strings.LastIndexByte(key, '/')+1], true), struct{}{}, 0)
 }
 
 func (l recentLocks) has(name string, prefix bool) bool {
-	_, ok := l.hashes.Get(l.hash(name, prefix))
+	_, ok := cache.Get(l.hashes, l.hash(name, prefix))
 	return ok
 }
 

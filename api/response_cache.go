@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -79,14 +80,14 @@ type body struct {
 func (h *Handler) bodyOf(key bodyKey, index uint64, order rowOrder) *body {
 	fresh := func() *body { return &body{index: index, order: order} }
 	valid := func(b *body) bool { return b.index == index && b.order == order }
-	old, ok := h.encoded.Get(key)
+	old, ok := cache.Get(h.encoded, key)
 	switch {
 	case ok && valid(old):
 		return old
 	case ok && old.index > index:
 		return fresh()
 	}
-	return h.encoded.GetOrPut(key.clone(), valid, fresh)
+	return cache.GetOrPut(h.encoded, key.clone(), valid, fresh)
 }
 
 // resizeBody updates the size of a cache entry whose body was just encoded or compressed. If ok is
@@ -96,7 +97,7 @@ func (h *Handler) resizeBody(key bodyKey, of *body, ok bool) {
 	if !ok {
 		size = math.MaxInt
 	}
-	h.encoded.Resize(key.clone(), func(b *body) bool { return b == of }, size)
+	cache.Resize(h.encoded, key.clone(), func(b *body) bool { return b == of }, size)
 }
 
 // Encoded returns how many times the handler has encoded a cacheable response or a stream event.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -135,7 +136,7 @@ func TestNothingIsKeptUnderALongName(t *testing.T) {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
 	}
-	if n := h.encoded.Len(); n != 0 {
+	if n := cache.Len(h.encoded); n != 0 {
 		t.Errorf("%d answers are kept", n)
 	}
 }

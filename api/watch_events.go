@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/limit/cache"
 )
 
 // Event types of a change stream.
@@ -119,7 +120,7 @@ func (h *Handler) writePayload(out io.Writer, w *watchSet, s *health.Step, index
 	}
 	same := func(p *payload) bool { return p.step.Before.Same(&s.Before) && p.step.After.Same(&s.After) }
 	key := payloadKey{w.labels[s.Of], w.contentParams, index}
-	p := h.feeds.payloads.GetOrPut(key, same, func() *payload { return &payload{step: *s} })
+	p := cache.GetOrPut(h.feeds.payloads, key, same, func() *payload { return &payload{step: *s} })
 	p.encode.Do(func() {
 		// The cache entry keeps its rows in memory, including rows that were deleted or filtered
 		// out. Estimate that memory by the size of the rows as JSON.
@@ -129,7 +130,7 @@ func (h *Handler) writePayload(out io.Writer, w *watchSet, s *health.Step, index
 		if !p.cached {
 			size = math.MaxInt // evicts the entry
 		}
-		h.feeds.payloads.Resize(key, func(other *payload) bool { return other == p }, size)
+		cache.Resize(h.feeds.payloads, key, func(other *payload) bool { return other == p }, size)
 	})
 	if !p.cached {
 		return encode(out)

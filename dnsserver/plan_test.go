@@ -73,7 +73,7 @@ func TestBatchDoesNotWaitForAPlan(t *testing.T) {
 	pending := &sharedPlan{first: &entries[0], count: len(entries)}
 	pending.computing.Lock()
 	q := &query{server: s, settings: s.settings.Load(), batch: new(batchContext), zone: &s.zones[0]}
-	s.plans.Put(planKey{domain: q.zone.domain}, pending, 0)
+	cache.Put(s.plans, planKey{domain: q.zone.domain}, pending, 0)
 	if p := q.plan(entries, q.caller(), false); p != nil {
 		t.Errorf("got %+v before the plan was computed", p)
 	}

@@ -35,11 +35,11 @@ func newPinger(m *messenger, udpTimeout time.Duration) *pinger {
 
 // roundTrip returns the last measured round-trip time to an address, or zero.
 func (p *pinger) roundTrip(at netip.AddrPort) time.Duration {
-	d, _ := p.roundTrips.Get(at)
+	d, _ := cache.Get(p.roundTrips, at)
 	return d
 }
 
-func (p *pinger) noteRoundTrip(at netip.AddrPort, d time.Duration) { p.roundTrips.Put(at, d, 0) }
+func (p *pinger) noteRoundTrip(at netip.AddrPort, d time.Duration) { cache.Put(p.roundTrips, at, d, 0) }
 
 // isFar reports whether a round trip is too long for UDP pings to be reliable.
 func (p *pinger) isFar(roundTrip time.Duration) bool { return roundTrip > p.udpTimeout*4/5 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -36,7 +37,7 @@ func (s *Store) Answer(v *state.View, q any, w *mvcc.Watch) (state.QueryResult, 
 	// A slow reader may put an outdated result in the cache. That is harmless, because later
 	// readers check each result with isCurrent.
 	current := func(a cachedAnswer) bool { return a.isCurrent(v, index) }
-	a, err := s.answers.Build(key, current, func() (cachedAnswer, int, error) {
+	a, err := cache.Build(s.answers, key, current, func() (cachedAnswer, int, error) {
 		a, err := v.Query(q, nil)
 		return cachedAnswer{a, v.Epoch()}, len(key) + state.QueryResultSize(a.Value), err
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -109,8 +110,8 @@ func TestCachedAnswersAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if keep.answers.Len() != maxAnswers {
-		t.Errorf("%d answers are kept, limit %d", keep.answers.Len(), maxAnswers)
+	if cache.Len(keep.answers) != maxAnswers {
+		t.Errorf("%d answers are kept, limit %d", cache.Len(keep.answers), maxAnswers)
 	}
 }
 
@@ -134,7 +135,7 @@ func TestCachedAnswersAreBoundedInBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := s.answers.Len(); n == 0 || n > maxAnswerBytes/size {
+	if n := cache.Len(s.answers); n == 0 || n > maxAnswerBytes/size {
 		t.Errorf("%d results are cached, want 1 to %d", n, maxAnswerBytes/size)
 	}
 }

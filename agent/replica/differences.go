@@ -5,6 +5,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/replica/subscription"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -25,8 +26,8 @@ func (s *Store) Differences(query []byte, token string, value any, meta mvcc.Met
 		key.token = sha256.Sum256([]byte(token))
 	}
 	current := func(v *version) bool { return v.event.Index == meta.Index && v.event.Epoch == meta.Epoch }
-	v, err := polled.Build(key, current, func() (*version, int, error) {
-		old, _ := polled.Get(key)
+	v, err := cache.Build(polled, key, current, func() (*version, int, error) {
+		old, _ := cache.Get(polled, key)
 		next, err := successor(old, subscription.Wrap(value), 0, subscription.Event{Index: meta.Index, Epoch: meta.Epoch})
 		if err != nil {
 			return nil, 0, err

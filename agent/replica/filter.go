@@ -6,6 +6,7 @@ import (
 	"reflect"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/limit/cache"
 )
 
 // aclFilter removes the rows that one caller may not read from the result of a query.
@@ -80,7 +81,7 @@ func (s *Store) filterAnswer(v *state.View, a state.QueryResult, f *aclFilter) f
 		return f.run(a.Value)
 	}
 	current := func(c cachedAnswer) bool { return c.isCurrent(v, a.Changed) }
-	c, _ := s.answers.Build(key, current, func() (cachedAnswer, int, error) {
+	c, _ := cache.Build(s.answers, key, current, func() (cachedAnswer, int, error) {
 		result := f.run(a.Value)
 		return cachedAnswer{state.QueryResult{Value: result, Changed: a.Changed}, v.Epoch()}, len(key) + state.QueryResultSize(result.value), nil
 	})

@@ -45,7 +45,7 @@ type encodedAnswer struct {
 
 // NewRPCHandler returns a Handler that serves [method.Committed], subscriptions and the given calls.
 func NewRPCHandler(store *Store, calls map[byte]method.Handler) *RPCHandler {
-	h := &RPCHandler{Store: store, Calls: calls, encoded: cache.New[string, encodedAnswer](maxEncoded, maxEncodedBytes).Join(store.Caches)}
+	h := &RPCHandler{Store: store, Calls: calls, encoded: cache.Join(store.Caches, cache.New[string, encodedAnswer](maxEncoded, maxEncodedBytes))}
 	h.Calls[method.Committed.Number] = h.committed
 	h.Calls[method.Differences.Number] = h.differences
 	h.Calls[method.ListDifferences.Number] = h.differences
@@ -142,8 +142,8 @@ func (h *RPCHandler) encode(query []byte, q any, meta mvcc.Meta, value any) (rpc
 		return rpc.NewReply(write, 0)
 	}
 	current := func(e encodedAnswer) bool { return e.index == meta.Index && e.epoch == meta.Epoch }
-	e, err := h.encoded.Build(string(query), current, func() (encodedAnswer, int, error) {
-		reply, err := rpc.NewReply(write, h.encoded.Largest()-len(query))
+	e, err := cache.Build(h.encoded, string(query), current, func() (encodedAnswer, int, error) {
+		reply, err := rpc.NewReply(write, cache.Largest(h.encoded)-len(query))
 		// A streamed reply is larger than the cache's largest entry, so the cache does not store it.
 		return encodedAnswer{meta.Index, meta.Epoch, reply}, len(query) + reply.Size(), err
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
 )
@@ -42,7 +43,7 @@ func TestLargeResultIsCachedOrStreamed(t *testing.T) {
 		if want, _ := state.EncodeQueryResult(c.value); err != nil || !bytes.Equal(body.Bytes(), want) {
 			t.Errorf("%s: the body differs: %v", name, err)
 		}
-		if c.streamed && h.encoded.Len() > 0 {
+		if c.streamed && cache.Len(h.encoded) > 0 {
 			t.Errorf("%s: the cache keeps the rows of a streamed result", name)
 		}
 	}

@@ -157,7 +157,7 @@ func New(cfg Config) *Store {
 	if cfg.Enforcer == nil {
 		cfg.Enforcer = withoutACLs
 	}
-	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes).Join(cfg.Caches), epoch: rand.Uint64()}
+	s := &Store{Config: cfg, limits: newLimits(), answers: cache.Join(cfg.Caches, cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes)), epoch: rand.Uint64()}
 	s.subscriptions.init(cfg.Caches)
 	s.renumbering = make(chan struct{}, 1)
 	s.lagging.started = time.Now()

@@ -32,9 +32,9 @@ type subscriptions struct {
 }
 
 func (all *subscriptions) init(pool *cache.Pool) {
-	all.whole = cache.New[subscription.Checksum, []byte](maxAnswers, maxWholeBytes).Join(pool)
-	all.retired = cache.New[string, *version](maxAnswers, maxRetiredBytes).Join(pool)
-	all.polled = cache.New[pollKey, *version](maxAnswers, maxAnswerBytes).Join(pool)
+	all.whole = cache.Join(pool, cache.New[subscription.Checksum, []byte](maxAnswers, maxWholeBytes))
+	all.retired = cache.Join(pool, cache.New[string, *version](maxAnswers, maxRetiredBytes))
+	all.polled = cache.Join(pool, cache.New[pollKey, *version](maxAnswers, maxAnswerBytes))
 	all.open, all.topics = map[[16]byte]*subscriber{}, map[topicKey]*topic{}
 }
 
@@ -100,8 +100,8 @@ func (all *subscriptions) join(key topicKey, q any, f *follower) *topic {
 	if t == nil {
 		t = &topic{key: key, q: q, dropped: make(chan struct{}), followers: map[*follower]struct{}{}}
 		if key.permissions == nil {
-			t.version, _ = all.retired.Get(key.query)
-			all.retired.Delete(key.query)
+			t.version, _ = cache.Get(all.retired, key.query)
+			cache.Delete(all.retired, key.query)
 		}
 		all.topics[key] = t
 	}
@@ -134,7 +134,7 @@ func (s *Store) leaveTopic(f *follower) {
 		close(t.dropped)
 		s.Budget.Clients().Return(t.group, t.bytes)
 		if v := t.version; v != nil && v.Len() > 0 && t.key.permissions == nil {
-			all.retired.Put(t.key.query, v, len(t.key.query)+v.size())
+			cache.Put(all.retired, t.key.query, v, len(t.key.query)+v.size())
 		}
 	}
 }
@@ -275,10 +275,10 @@ func (s *Store) differences(v *version, have subscription.Checksum) (parts [][]b
 			return parts, false, nil
 		}
 	}
-	if v.Whole().Size() > s.subscriptions.whole.Largest() {
+	if v.Whole().Size() > cache.Largest(s.subscriptions.whole) {
 		return nil, true, nil
 	}
-	whole, err := s.subscriptions.whole.Build(v.Checksum, func([]byte) bool { return true }, func() ([]byte, int, error) {
+	whole, err := cache.Build(s.subscriptions.whole, v.Checksum, func([]byte) bool { return true }, func() ([]byte, int, error) {
 		encoded, err := v.Whole().Encode()
 		return encoded, len(encoded), err
 	})

@@ -4,6 +4,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -50,13 +51,13 @@ func (s *Store) answerFromMemory(view *state.View, q any, f *aclFilter) (state.Q
 	}
 	key, _ := state.CacheKey(q)
 	index, _ := view.IndexOf(q, nil)
-	cached, ok := s.answers.Get(key)
+	cached, ok := cache.Get(s.answers, key)
 	if !ok || !cached.isCurrent(view, index) {
 		return state.QueryResult{}, false
 	}
 	if f != nil {
 		key, _ = f.cacheKey()
-		if filtered, ok := s.answers.Get(key); !ok || !filtered.isCurrent(view, index) {
+		if filtered, ok := cache.Get(s.answers, key); !ok || !filtered.isCurrent(view, index) {
 			return state.QueryResult{}, false
 		}
 	}

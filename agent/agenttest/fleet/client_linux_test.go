@@ -149,7 +149,7 @@ func newClient(number int, servers *serverList) (*client, error) {
 		if err != nil {
 			return nil, err
 		}
-		have, _ := lastSums.Get(string(query))
+		have, _ := cache.Get(lastSums, string(query))
 		c.followed = append(c.followed, subscription.Query{Number: uint64(i), Token: agentToken, Query: query, Have: have})
 	}
 	c.initConsumers()
@@ -237,7 +237,7 @@ func (c *client) subscribe(ctx context.Context, id string) error {
 			for _, difference := range e.Parts {
 				q := &c.followed[e.Number]
 				q.Have = subscription.Checksum(difference)
-				lastSums.Put(string(q.Query), q.Have, 0)
+				cache.Put(lastSums, string(q.Query), q.Have, 0)
 				c.seen[e.Number].Store(max(c.seen[e.Number].Load(), roundOf(difference)))
 			}
 		}

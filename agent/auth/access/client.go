@@ -39,7 +39,7 @@ type Link interface {
 // age while no server can be reached. store is used for lookups at the leader. The memory of the
 // compiled permissions is charged to pool.
 func Client(pool *cache.Pool, node string, recovery func() string, store, kept Reader, link Link, down Down, now func() time.Time) *Access {
-	c := client{kept, link, down, now, cache.New[*acl.Granted, *acl.Authorizer](maxAuthorizers, maxAuthorizerBytes).Join(pool)}
+	c := client{kept, link, down, now, cache.Join(pool, cache.New[*acl.Granted, *acl.Authorizer](maxAuthorizers, maxAuthorizerBytes))}
 	return newAccess(node, recovery, store, c)
 }
 
@@ -67,12 +67,12 @@ func (c client) find(ctx context.Context, token string) (*acl.Authorizer, error)
 	case g.ExpiresAt != 0 && c.now().UnixNano() >= g.ExpiresAt:
 		return nil, errGone
 	}
-	if a, ok := c.authorizers.Get(g); ok {
+	if a, ok := cache.Get(c.authorizers, g); ok {
 		return a, nil
 	}
 	a, err := g.Authorizer()
 	if err == nil {
-		c.authorizers.Put(g, a, a.Size())
+		cache.Put(c.authorizers, g, a, a.Size())
 	}
 	return a, err
 }

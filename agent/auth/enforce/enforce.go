@@ -50,7 +50,7 @@ type Enforcer struct {
 
 // New returns an Enforcer with an empty cache.
 func New(c Config) *Enforcer {
-	return &Enforcer{Config: c, rules: allRules, callers: cache.New[[sha256.Size]byte, *caller](maxCallers, maxCallerBytes).Join(c.Caches), waiting: map[*caller]bool{}}
+	return &Enforcer{Config: c, rules: allRules, callers: cache.Join(c.Caches, cache.New[[sha256.Size]byte, *caller](maxCallers, maxCallerBytes)), waiting: map[*caller]bool{}}
 }
 
 // caller is a valid token with its compiled permissions.
@@ -103,7 +103,7 @@ func (r *Enforcer) storedCaller(v *state.View, token string) (*caller, error) {
 	key := callerKey(token)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if a, ok := r.callers.Get(key); ok && a.valid(v, now) {
+	if a, ok := cache.Get(r.callers, key); ok && a.valid(v, now) {
 		return a, nil
 	}
 	found, err := v.ACL.Authorizer(acl.Secret(token), now, r.Scope)
@@ -112,7 +112,7 @@ func (r *Enforcer) storedCaller(v *state.View, token string) (*caller, error) {
 	}
 	a := newCaller(found, token)
 	a.table = weak.Make(v.ACL)
-	r.callers.Put(key, a, found.Size())
+	cache.Put(r.callers, key, a, found.Size())
 	return a, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/etcd"
@@ -136,7 +137,7 @@ func TestPermissionCacheIsBoundedInBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := s.callers.Len(); n == 0 || n > most {
+	if n := cache.Len(s.callers); n == 0 || n > most {
 		t.Errorf("%d tokens are cached, want 1 to %d", n, most)
 	}
 }

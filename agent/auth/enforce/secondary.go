@@ -6,6 +6,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -46,10 +47,10 @@ func (r *Enforcer) callerInSecondary(v *state.View, token string) (*caller, erro
 	key := callerKey(token)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	a, ok := r.callers.Get(key)
+	a, ok := cache.Get(r.callers, key)
 	if !ok || a.Authorizer != found || a.revoked {
 		a = newCaller(found, token)
-		r.callers.Put(key, a, found.Size())
+		cache.Put(r.callers, key, a, found.Size())
 	}
 	return a, nil
 }

@@ -38,13 +38,13 @@ func New() *Client {
 // less than age old. It does not follow redirects, because only the configured server is trusted to
 // respond.
 func (c *Client) Ask(ctx context.Context, q login.Question, age time.Duration) ([]byte, error) {
-	if known, ok := c.kept.Get(q); ok && c.now().Sub(known.at) < age {
+	if known, ok := cache.Get(c.kept, q); ok && c.now().Sub(known.at) < age {
 		return known.body, nil
 	}
 	asked := c.now()
 	body, err := ask(ctx, q)
 	if err == nil && q.Body == "" {
-		c.kept.Put(q, answer{body, asked}, len(body)+len(q.URL)+len(q.Authority))
+		cache.Put(c.kept, q, answer{body, asked}, len(body)+len(q.URL)+len(q.Authority))
 	}
 	return body, err
 }

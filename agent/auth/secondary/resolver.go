@@ -155,7 +155,7 @@ func (r *Resolver) refresh(token string) (*entry, *lookup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := version{r.Machine.View().ACL.RulesIndex(), r.writes}
-	old, _ := r.cached.Get(key)
+	old, _ := cache.Get(r.cached, key)
 	if old != nil && old.version == now && time.Since(old.requestedAt) < r.TokenTTL {
 		return old, nil
 	}
@@ -221,9 +221,9 @@ func (r *Resolver) store(key tokenKey, old, next *entry, err error) {
 	delete(r.lookups, key)
 	switch {
 	case err == nil:
-		r.cached.Put(key, next, 2*next.authorizer.Size()) // twice, because the rules are also kept as text
+		cache.Put(r.cached, key, next, 2*next.authorizer.Size()) // twice, because the rules are also kept as text
 	case mvcc.CodeOf(err) == mvcc.Denied:
-		r.cached.Delete(key)
+		cache.Delete(r.cached, key)
 	case old != nil:
 		old.failed = true
 	}

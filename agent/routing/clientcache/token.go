@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -259,7 +260,7 @@ func (t *table) revoke(e *entry, denial error) error {
 	o, saved := e.owner, e.value != nil || e.isNeededGrants()
 	if e == o.grants {
 		if saved {
-			t.revoked.Put(e.key.hash(), revocation{denial, time.Now()}, 0)
+			cache.Put(t.revoked, e.key.hash(), revocation{denial, time.Now()}, 0)
 		}
 		for other := range o.entries {
 			t.remove(other, denial)
@@ -289,15 +290,15 @@ type revocation struct {
 func (c *Cache) readUnlessRevoked(ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	began := time.Now()
 	value, meta, err := from.Read(ctx, o, q)
-	if err != nil || o.Mode != mvcc.Stale || c.revoked.Len() == 0 || mvcc.IsRemote(o.Datacenter, c.config.Datacenter) {
+	if err != nil || o.Mode != mvcc.Stale || cache.Len(c.revoked) == 0 || mvcc.IsRemote(o.Datacenter, c.config.Datacenter) {
 		return value, meta, err
 	}
 	key := ownerKey{token: o.Token}.hash()
-	if r, ok := c.revoked.Get(key); ok {
+	if r, ok := cache.Get(c.revoked, key); ok {
 		if !meta.KnownLeader || began.Add(-meta.LastContact).Before(r.at) {
 			return nil, meta, r.denial
 		}
-		c.revoked.Delete(key)
+		cache.Delete(c.revoked, key)
 	}
 	return value, meta, nil
 }

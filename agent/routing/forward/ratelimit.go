@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/replica/callers"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -45,7 +46,7 @@ func (s *Store) allowQuery(ctx context.Context, o mvcc.ReadOptions, q any) error
 }
 
 func (s *Store) allow(r callers.Request) error {
-	_, valid := s.accepted.Get(sha256.Sum256([]byte(r.Token)))
+	_, valid := cache.Get(s.accepted, sha256.Sum256([]byte(r.Token)))
 	if s.rate.Allow(r.Caller(valid || r.Token == "")) {
 		return nil
 	}
@@ -59,6 +60,6 @@ func (s *Store) allow(r callers.Request) error {
 // without an RPC.
 func (s *Store) noteAccepted(token string) {
 	if s.rate.Limited() {
-		s.accepted.Put(sha256.Sum256([]byte(token)), struct{}{}, 0)
+		cache.Put(s.accepted, sha256.Sum256([]byte(token)), struct{}{}, 0)
 	}
 }

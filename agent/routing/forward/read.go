@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/agent/transport/method"
 	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/internal/coalesce"
+	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -67,7 +68,7 @@ func (s *Store) group(o mvcc.ReadOptions, query []byte) *coalesce.Group[answer] 
 	b := binary.AppendUvarint(append(buf[:0], byte(o.Mode)), uint64(max(o.MaxStale, 0)))
 	b = append(binary.AppendUvarint(b, uint64(len(o.Token))), o.Token...)
 	key := string(append(b, query...))
-	return s.shared.GetOrPut(key, func(*coalesce.Group[answer]) bool { return true }, func() *coalesce.Group[answer] {
+	return cache.GetOrPut(s.shared, key, func(*coalesce.Group[answer]) bool { return true }, func() *coalesce.Group[answer] {
 		// The group outlives the request. It keeps copies, because the caller's strings may be
 		// slices of a much larger URL.
 		o := mvcc.ReadOptions{Token: strings.Clone(o.Token), Mode: o.Mode, MaxStale: o.MaxStale}

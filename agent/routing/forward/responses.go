@@ -40,10 +40,10 @@ func (s *Store) cacheOf(q any) *cache.Cache[responseKey, *response] {
 // server has confirmed it.
 func (s *Store) lastResponse(q any, query []byte, token string) *response {
 	key := responseKey{sha256.Sum256(query), sha256.Sum256([]byte(token))}
-	if own, ok := s.cacheOf(q).Get(key); ok {
+	if own, ok := cache.Get(s.cacheOf(q), key); ok {
 		return own
 	}
-	common, _ := s.cacheOf(q).Get(responseKey{query: key.query})
+	common, _ := cache.Get(s.cacheOf(q), responseKey{query: key.query})
 	return common
 }
 
@@ -53,12 +53,12 @@ func (s *Store) lastResponse(q any, query []byte, token string) *response {
 func (s *Store) keepResponse(q any, r rpc.QueryRequest, reply *rpc.Reply, decode func() (*response, int, error)) (answer, error) {
 	key := responseKey{sha256.Sum256(r.Query), sha256.Sum256([]byte(r.Token))}
 	if !reply.Meta.Filtered {
-		s.cacheOf(q).Delete(key)
+		cache.Delete(s.cacheOf(q), key)
 		key = responseKey{query: key.query}
 	}
 	stamp := rpc.Stamp{Index: reply.Meta.Index, Epoch: reply.Meta.Epoch}
 	_, isKey := q.(*kv.Get) // a key's TTL can change without a change of its index
-	kept, err := s.cacheOf(q).Build(key, func(kept *response) bool { return kept.stamp == stamp && !isKey }, func() (*response, int, error) {
+	kept, err := cache.Build(s.cacheOf(q), key, func(kept *response) bool { return kept.stamp == stamp && !isKey }, func() (*response, int, error) {
 		decoded, size, err := decode()
 		if err != nil {
 			return nil, 0, err

@@ -116,8 +116,8 @@ func New(cfg Config) *Store {
 	s := &Store{
 		Config: cfg, Servers: newRouter(cfg.ID, cfg.Datacenter, cfg.Pool),
 		accepted:  cache.New[[sha256.Size]byte, struct{}](maxAcceptedTokens, 0),
-		responses: cache.New[responseKey, *response](maxResponses, maxResponseBytes).Join(cfg.Caches),
-		lists:     cache.New[responseKey, *response](maxResponses, maxListBytes).Join(cfg.Caches),
+		responses: cache.Join(cfg.Caches, cache.New[responseKey, *response](maxResponses, maxResponseBytes)),
+		lists:     cache.Join(cfg.Caches, cache.New[responseKey, *response](maxResponses, maxListBytes)),
 		shared:    cache.New[string, *coalesce.Group[answer]](maxShared, 0),
 	}
 	s.Servers.probe = s.hasLeader

@@ -12,6 +12,10 @@ var seed = maphash.MakeSeed()
 // Cache is a bounded map that is safe for concurrent use. When it is full, it evicts arbitrary
 // entries instead of tracking their use. Reads are therefore as cheap as map lookups, and a
 // frequently used entry that was evicted is soon added again.
+//
+// The operations are functions instead of methods. Every package that can reach a generic type
+// through a struct field compiles all of that type's methods again, and an agent has caches of more
+// than twenty types.
 type Cache[K comparable, V any] struct {
 	entries int
 	bytes   int
@@ -36,7 +40,7 @@ func New[K comparable, V any](entries, bytes int) *Cache[K, V] {
 }
 
 // Get returns the value of a key.
-func (c *Cache[K, V]) Get(key K) (V, bool) {
+func Get[K comparable, V any](c *Cache[K, V], key K) (V, bool) {
 	c.mu.RLock()
 	e, ok := c.items[key]
 	c.mu.RUnlock()
@@ -45,17 +49,17 @@ func (c *Cache[K, V]) Get(key K) (V, bool) {
 
 // Put stores a value. size is the combined size of the key and the value in bytes. A value is not
 // stored if size exceeds a quarter of the cache's byte limit, or half of its pool's capacity.
-func (c *Cache[K, V]) Put(key K, value V, size int) {
+func Put[K comparable, V any](c *Cache[K, V], key K, value V, size int) {
 	defer c.pool.trim()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.put(key, value, size)
+	put(c, key, value, size)
 }
 
 // GetOrPut returns the cached value for key if usable accepts it. Otherwise it calls fresh, and
 // stores and returns the result. Concurrent callers get the same value.
-func (c *Cache[K, V]) GetOrPut(key K, usable func(V) bool, fresh func() V) V {
-	if v, ok := c.Get(key); ok && usable(v) {
+func GetOrPut[K comparable, V any](c *Cache[K, V], key K, usable func(V) bool, fresh func() V) V {
+	if v, ok := Get(c, key); ok && usable(v) {
 		return v
 	}
 	defer c.pool.trim()
@@ -65,57 +69,57 @@ func (c *Cache[K, V]) GetOrPut(key K, usable func(V) bool, fresh func() V) V {
 		return e.value
 	}
 	v := fresh()
-	c.put(key, v, 0)
+	put(c, key, v, 0)
 	return v
 }
 
 // Build returns the cached value for key if usable accepts it. Otherwise it calls build, and stores
 // the result with the size that build returns. Concurrent callers for the same key wait for the
 // first caller's build, so build must not block.
-func (c *Cache[K, V]) Build(key K, usable func(V) bool, build func() (value V, size int, err error)) (V, error) {
-	if v, ok := c.Get(key); ok && usable(v) {
+func Build[K comparable, V any](c *Cache[K, V], key K, usable func(V) bool, build func() (value V, size int, err error)) (V, error) {
+	if v, ok := Get(c, key); ok && usable(v) {
 		return v, nil
 	}
 	mu := &c.building[maphash.Comparable(seed, key)%uint64(len(c.building))]
 	mu.Lock()
 	defer mu.Unlock()
-	if v, ok := c.Get(key); ok && usable(v) {
+	if v, ok := Get(c, key); ok && usable(v) {
 		return v, nil
 	}
 	v, size, err := build()
 	if err == nil {
-		c.Put(key, v, size)
+		Put(c, key, v, size)
 	}
 	return v, err
 }
 
 // Resize updates the recorded size in bytes of the entry for key. It does nothing if the key is not
 // cached, or if is(value) returns false for the cached value.
-func (c *Cache[K, V]) Resize(key K, is func(V) bool, size int) {
+func Resize[K comparable, V any](c *Cache[K, V], key K, is func(V) bool, size int) {
 	defer c.pool.trim()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := c.items[key]; ok && is(e.value) {
-		c.put(key, e.value, size)
+		put(c, key, e.value, size)
 	}
 }
 
 // Delete removes a key, if present.
-func (c *Cache[K, V]) Delete(key K) {
+func Delete[K comparable, V any](c *Cache[K, V], key K) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.drop(key)
+	drop(c, key)
 }
 
 // Len returns the number of entries.
-func (c *Cache[K, V]) Len() int {
+func Len[K comparable, V any](c *Cache[K, V]) int {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return len(c.items)
 }
 
 // Largest returns the size in bytes of the largest entry that the cache stores.
-func (c *Cache[K, V]) Largest() int {
+func Largest[K comparable, V any](c *Cache[K, V]) int {
 	largest := int(min(c.pool.Capacity()/2, math.MaxInt))
 	if c.bytes > 0 {
 		return min(largest, c.bytes/4)
@@ -123,17 +127,17 @@ func (c *Cache[K, V]) Largest() int {
 	return largest
 }
 
-// put implements [Cache.Put]. The caller must hold c.mu.
-func (c *Cache[K, V]) put(key K, value V, size int) {
-	c.drop(key)
-	if size > c.Largest() {
+// put implements [Put]. The caller must hold c.mu.
+func put[K comparable, V any](c *Cache[K, V], key K, value V, size int) {
+	drop(c, key)
+	if size > Largest(c) {
 		return
 	}
 	for other := range c.items {
 		if len(c.items) < c.entries && (c.bytes == 0 || c.used+size <= c.bytes) {
 			break
 		}
-		c.drop(other)
+		drop(c, other)
 	}
 	c.items[key] = entry[V]{value, size}
 	c.used += size
@@ -141,7 +145,7 @@ func (c *Cache[K, V]) put(key K, value V, size int) {
 }
 
 // drop removes the entry for key, if there is one. The caller must hold c.mu.
-func (c *Cache[K, V]) drop(key K) {
+func drop[K comparable, V any](c *Cache[K, V], key K) {
 	if old, ok := c.items[key]; ok {
 		c.used -= old.size
 		c.pool.count(-old.size - entryBytes)

@@ -39,12 +39,12 @@ func NewPool(capacity func() int64, lowMemory func() bool) *Pool {
 
 // Join adds c to a pool permanently, and returns c. It must be called before the cache is used. The
 // cache's own limits still apply.
-func (c *Cache[K, V]) Join(p *Pool) *Cache[K, V] {
+func Join[K comparable, V any](p *Pool, c *Cache[K, V]) *Cache[K, V] {
 	c.pool = p
 	if p != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.members = append(p.members, c)
+		p.members = append(p.members, pooled[K, V]{c})
 	}
 	return c
 }
@@ -122,17 +122,20 @@ func (p *Pool) limit() int64 {
 	return room
 }
 
-func (c *Cache[K, V]) pooledBytes() int64 {
+// pooled makes a cache a [member].
+type pooled[K comparable, V any] struct{ *Cache[K, V] }
+
+func (c pooled[K, V]) pooledBytes() int64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return int64(c.used + len(c.items)*entryBytes)
 }
 
-func (c *Cache[K, V]) evictOne() bool {
+func (c pooled[K, V]) evictOne() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key := range c.items {
-		c.drop(key)
+		drop(c.Cache, key)
 		return true
 	}
 	return false
