@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"testing"
 )
 
@@ -15,11 +16,18 @@ import (
 // only a tenth to a third of their time.
 const fewest = 6
 
+// gcPercent trades memory for CPU time. Every collection scans the stacks of all goroutines, and
+// the clusters of six tests have thousands.
+const gcPercent = 400
+
 // Run runs the tests of a package and returns the exit code. Call it from the TestMain of a package
 // whose tests mostly wait. It calls [Isolate] first. Unless the -parallel flag is given, it allows
-// at least six tests to run in parallel.
+// at least six tests to run in parallel. Unless GOGC is set, it also collects garbage less often.
 func Run(m *testing.M) int {
 	Isolate()
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
 	flag.Parse()
 	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })

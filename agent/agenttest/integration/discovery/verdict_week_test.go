@@ -11,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/integration"
 	"github.com/muster-sd/muster/health/verdict"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 const (
@@ -97,6 +98,7 @@ func (w *week) remove(path string) {
 }
 
 func TestWeekWithoutFaults(t *testing.T) {
+	testenv.Long(t)
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 4, agenttest.HCL(`encrypt = "b2xkIGV4YW1wbGUga2V5IQ=="`))
 		w := &week{T: t, Cluster: c, balancer: c.Clients[0], names: []string{"web", "canary.web", "blue.shop", "green.shop", "preview", "wiki", "report"}}
