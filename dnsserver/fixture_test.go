@@ -33,6 +33,9 @@ type fakeLookup struct {
 var _ Lookup = fakeLookup{}
 
 func (f fakeLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	if err := checkDatacenter(o); err != nil {
+		return nil, mvcc.Meta{}, err
+	}
 	meta := mvcc.Meta{Index: 1}
 	switch q := q.(type) {
 	case *health.ServiceQuery:
@@ -60,6 +63,14 @@ func (f fakeLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, m
 		return owner, meta, err
 	}
 	return nil, meta, fmt.Errorf("no test answers a %T", q)
+}
+
+// checkDatacenter fails like an agent that knows only the datacenters dc1 and dc2.
+func checkDatacenter(o mvcc.ReadOptions) error {
+	if o.Datacenter != "" && o.Datacenter != "dc1" && o.Datacenter != "dc2" {
+		return &mvcc.Error{Code: mvcc.NoPath, Text: "No path to datacenter"}
+	}
+	return nil
 }
 
 func (fakeLookup) TryRead(mvcc.ReadOptions, any) (any, mvcc.Meta, bool) {

@@ -54,7 +54,7 @@ func TestPreparedQueries(t *testing.T) {
 		{"empty.query.consul", "A", dns.RcodeNameError, ""},
 		{"none.query.consul", "A", dns.RcodeNameError, ""},
 		{"web.query.dc1.dc.consul", "A", dns.RcodeNameError, ""},
-		{"web.query.dc2.consul", "A", dns.RcodeNameError, ""},
+		{"web.query.dc9.consul", "A", dns.RcodeNameError, ""},
 	} {
 		reply := s.Answer(t.Context(), question(c.name, c.qtype), TCP)
 		var got []string

@@ -13,6 +13,9 @@ import (
 )
 
 func TestLoopbackTargets(t *testing.T) {
+	memberAt := func(address netip.Addr) *Member {
+		return New(Config{Address: address, CheckOptions: check.Options{Guard: &Guard{Address: address, Settings: allowing{}}}})
+	}
 	for refused, definitions := range map[bool][]check.Definition{
 		true: {
 			{HTTP: "http://localhost/health"}, {HTTP: "https://user:pw@127.1.2.3:443"}, {HTTP: "http://::1:80/"}, {HTTP: "http://app.LOCALHOST.:80"},
@@ -22,10 +25,10 @@ func TestLoopbackTargets(t *testing.T) {
 	} {
 		for _, d := range definitions {
 			d.ServiceID = "web"
-			if err := New(Config{}).validateCheck("apps", &d); (err != nil) != refused {
+			if err := memberAt(netip.MustParseAddr("192.0.2.9")).validateCheck("apps", &d); (err != nil) != refused {
 				t.Errorf("%+v: got %v, want refused = %t", d, err, refused)
 			}
-			if err := New(Config{Address: netip.IPv6Loopback()}).validateCheck("apps", &d); err != nil {
+			if err := memberAt(netip.IPv6Loopback()).validateCheck("apps", &d); err != nil {
 				t.Errorf("%+v at a member on loopback: %v", d, err)
 			}
 		}
