@@ -131,15 +131,10 @@ func (c *call) sameID(inBody, what string) error {
 // serveList runs a query that returns a list of rows, and converts each row to its JSON form with
 // show.
 func serveList[Row, Shown any](c *call, q any, show func(Row) Shown) (any, error) {
-	o, err := c.readOptions()
+	rows, _, err := readAndSetMeta[[]Row](c, q, false)
 	if err != nil {
 		return nil, err
 	}
-	rows, meta, err := read[[]Row](c, o, q)
-	if err != nil {
-		return nil, err
-	}
-	c.setMeta(meta, false)
 	out := make([]Shown, len(rows))
 	for i, row := range rows {
 		out[i] = show(row)
@@ -150,15 +145,10 @@ func serveList[Row, Shown any](c *call, q any, show func(Row) Shown) (any, error
 // serveOne runs a query that returns a single row, and converts the row to its JSON form with show.
 // It returns the error missing if the row does not exist.
 func serveOne[Row, Shown any](c *call, q any, show func(*Row) Shown, missing error) (any, error) {
-	o, err := c.readOptions()
+	row, _, err := readAndSetMeta[*Row](c, q, false)
 	if err != nil {
 		return nil, err
 	}
-	row, meta, err := read[*Row](c, o, q)
-	if err != nil {
-		return nil, err
-	}
-	c.setMeta(meta, false)
 	if row == nil {
 		return nil, missing
 	}

@@ -63,15 +63,10 @@ func readBridge(c *call) (any, error) {
 func listBridges(c *call) (any, error) { return c.bridges("") }
 
 func (c *call) bridges(name string) ([]bridgeInfo, error) {
-	o, err := c.readOptions()
+	found, _, err := readAndSetMeta[[]bridge.Info](c, &bridge.List{Name: name}, true)
 	if err != nil {
 		return nil, err
 	}
-	found, meta, err := read[[]bridge.Info](c, o, &bridge.List{Name: name})
-	if err != nil {
-		return nil, err
-	}
-	c.setMeta(meta, true)
 	out := make([]bridgeInfo, len(found))
 	for i, info := range found {
 		b := info.Bridge

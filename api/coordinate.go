@@ -75,7 +75,7 @@ func originCoordinate() coordinate {
 }
 
 func coordinateNodes(c *call) (any, error) {
-	found, meta, err := c.coordinates()
+	found, meta, err := readAndSetMeta[[]*catalog.Coordinate](c, &catalog.Coordinates{Node: c.rest}, false)
 	if err != nil {
 		return nil, err
 	}
@@ -90,25 +90,11 @@ func coordinateNode(c *call) (any, error) {
 	if c.rest == "" {
 		return absent{}, nil
 	}
-	found, _, err := c.coordinates()
+	found, _, err := readAndSetMeta[[]*catalog.Coordinate](c, &catalog.Coordinates{Node: c.rest}, false)
 	if err == nil && len(found) == 0 {
 		return absent{}, nil
 	}
 	return lazily(found, newNodeCoordinate, nil), err
-}
-
-// coordinates reads the coordinate of the node in the request path, or the coordinates of all nodes
-// if the path names no node.
-func (c *call) coordinates() ([]*catalog.Coordinate, mvcc.Meta, error) {
-	o, err := c.readOptions()
-	if err != nil {
-		return nil, mvcc.Meta{}, err
-	}
-	found, meta, err := read[[]*catalog.Coordinate](c, o, &catalog.Coordinates{Node: c.rest})
-	if err == nil {
-		c.setMeta(meta, false)
-	}
-	return found, meta, err
 }
 
 // updateCoordinate stores the network coordinate of a node. If the node does not exist, the request

@@ -29,15 +29,10 @@ func noInstances(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingService)
 	}
-	o, err := c.readOptions()
+	_, _, err := readAndSetMeta[[]*catalog.Instance](c, &catalog.Instances{Service: c.rest}, true)
 	if err != nil {
 		return nil, err
 	}
-	_, meta, err := read[[]*catalog.Instance](c, o, &catalog.Instances{Service: c.rest})
-	if err != nil {
-		return nil, err
-	}
-	c.setMeta(meta, true)
 	return []any{}, nil
 }
 

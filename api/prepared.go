@@ -136,15 +136,10 @@ func (c *call) changeQuery(cmd any) (any, error) {
 }
 
 func listQueries(c *call) (any, error) {
-	o, err := c.readOptions()
+	found, _, err := readAndSetMeta[[]*prepared.Query](c, &prepared.List{}, true)
 	if err != nil {
 		return nil, err
 	}
-	found, meta, err := read[[]*prepared.Query](c, o, &prepared.List{})
-	if err != nil {
-		return nil, err
-	}
-	c.setMeta(meta, true)
 	out := make([]preparedQuery, len(found))
 	for i, q := range found {
 		out[i] = newPreparedQuery(q)
@@ -187,11 +182,10 @@ func newReadMeta(m mvcc.Meta) readMeta {
 // explainQuery returns the prepared query that a name resolves to. If the query is a template, its
 // variables are filled in.
 func explainQuery(c *call) (any, error) {
-	o, err := c.readOptions()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}
-	o.Index, o.Wait = 0, 0
 	found, meta, err := read[*prepared.Query](c, o, &prepared.Explain{Name: c.rest})
 	if err != nil {
 		return nil, err
@@ -209,11 +203,10 @@ func explainQuery(c *call) (any, error) {
 // executeQuery runs a prepared query, and returns the instances that it finds. If the query sorts
 // by distance, the nearest instances come first.
 func executeQuery(c *call) (any, error) {
-	o, err := c.readOptions()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}
-	o.Index, o.Wait = 0, 0
 	pick, err := c.pick()
 	if err != nil {
 		return nil, err

@@ -219,15 +219,10 @@ type lockShape struct {
 
 // listLocks lists all keys that sessions hold.
 func listLocks(c *call) (any, error) {
-	o, err := c.readOptions()
+	found, _, err := readAndSetMeta[[]*kv.Lock](c, &kv.Locks{}, true)
 	if err != nil {
 		return nil, err
 	}
-	found, meta, err := read[[]*kv.Lock](c, o, &kv.Locks{})
-	if err != nil {
-		return nil, err
-	}
-	c.setMeta(meta, true)
 	out := make([]lockShape, len(found))
 	for i, l := range found {
 		out[i] = lockShape{Key: l.Key, Session: l.Session, Fence: l.FencingToken}

@@ -71,15 +71,10 @@ type sharedNode struct {
 }
 
 func listSharedNodes(c *call) (any, error) {
-	o, err := c.readOptions()
+	nodes, _, err := readAndSetMeta[[]*sharedtable.Node](c, &sharedtable.List{}, true)
 	if err != nil {
 		return nil, err
 	}
-	nodes, meta, err := read[[]*sharedtable.Node](c, o, &sharedtable.List{})
-	if err != nil {
-		return nil, err
-	}
-	c.setMeta(meta, true)
 	out := make([]sharedNode, len(nodes))
 	for i, n := range nodes {
 		out[i] = sharedNode{n.Name, n.MemberNames(), n.Instances}

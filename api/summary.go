@@ -32,15 +32,10 @@ type nodeSummary struct {
 // healthSummary returns the health of all services and nodes. The response is small enough that a
 // client can fetch it again after every change.
 func healthSummary(c *call) (any, error) {
-	o, err := c.readOptions()
+	found, meta, err := readAndSetMeta[*health.Summary](c, &health.SummaryQuery{}, true)
 	if err != nil {
 		return nil, err
 	}
-	found, meta, err := read[*health.Summary](c, o, &health.SummaryQuery{})
-	if err != nil {
-		return nil, err
-	}
-	c.setMeta(meta, true)
 	return cacheable{meta, func() any {
 		out := summary{make([]serviceSummary, len(found.Services)), make([]nodeSummary, len(found.Nodes))}
 		for i, s := range found.Services {

@@ -72,15 +72,10 @@ func weightRules(field string, bodies []weightRuleBody) ([]health.WeightRule, er
 }
 
 func listTrafficPolicies(c *call) (any, error) {
-	o, err := c.readOptions()
+	policies, _, err := readAndSetMeta[[]*health.TrafficPolicy](c, &health.TrafficPolicies{}, true)
 	if err != nil {
 		return nil, err
 	}
-	policies, meta, err := read[[]*health.TrafficPolicy](c, o, &health.TrafficPolicies{})
-	if err != nil {
-		return nil, err
-	}
-	c.setMeta(meta, true)
 	return lazily(policies, func(p *health.TrafficPolicy) *health.TrafficPolicy { return p }, nil), nil
 }
 
