@@ -141,11 +141,7 @@ func (t Table) Address(c catalog.Table, q *catalog.AddressQuery, w *mvcc.Watch) 
 // NodeChecks returns the stored checks that a [NodeChecks] query selects. The returned index is
 // that of the last change to any check, but only changes on this node wake w.
 func (t Table) NodeChecks(q *NodeChecks, w *mvcc.Watch) ([]*Check, uint64) {
-	out := []*Check{}
-	for _, c := range t.checks.Prefix(checkKey(q.Node, ""), w) {
-		out = append(out, c)
-	}
-	return out, t.Index(nil)
+	return mvcc.Collect(t.checks, checkKey(q.Node, ""), w), t.Index(nil)
 }
 
 // InstanceChecks returns the result of a [NodeChecks] query that has a service ID.

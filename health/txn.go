@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -56,12 +57,7 @@ func (x *Txn) Check(node, id string) *Check {
 
 // ChecksOn returns all checks of a node and of the instances on it, ordered by ID.
 func (x *Txn) ChecksOn(node string) []*Check {
-	pairs := x.checks.Prefix(checkKey(node, ""))
-	out := make([]*Check, len(pairs))
-	for i, p := range pairs {
-		out[i] = p.Row
-	}
-	return out
+	return mvcc.RowsOf(x.checks.Prefix(checkKey(node, "")))
 }
 
 // ChecksOf returns the checks of an instance, or of the node itself if service is
@@ -130,8 +126,7 @@ func (x *Txn) SetCheck(c Check) (old, now *Check) {
 		}
 	}
 	// Allocate only here, instead of using &c, because most writes change nothing and return above.
-	now = new(Check)
-	*now = c
+	now = new(c)
 	now.CreateIndex, now.ModifyIndex = created, x.index
 	x.checks.Set(checkKey(now.Node, now.ID), now)
 	x.addToOwner(now)
@@ -161,11 +156,7 @@ func (x *Txn) touch() {
 // Load restores a row from a snapshot or from the history. If after is nil, it
 // deletes the row. It returns false for rows of other packages.
 func (x *Txn) Load(before, after any) bool {
-	row := after
-	if row == nil {
-		row = before
-	}
-	switch r := row.(type) {
+	switch r := cmp.Or(after, before).(type) {
 	case *Check:
 		if old := x.Check(r.Node, r.ID); old != nil {
 			x.removeFromOwner(old)

@@ -1,6 +1,10 @@
 package kv
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/muster-sd/muster/internal/mvcc"
+)
 
 // Verb is the type of a KV operation in a transaction.
 type Verb string
@@ -115,12 +119,7 @@ func (x *Txn) Do(o *TxnOp) ([]*Entry, error) {
 // read executes a read-only operation.
 func (x *Txn) read(o *TxnOp) ([]*Entry, error) {
 	if o.Verb == VerbGetTree {
-		pairs := x.entries.Prefix(o.Key)
-		out := make([]*Entry, len(pairs))
-		for i, p := range pairs {
-			out[i] = p.Row
-		}
-		return out, nil
+		return mvcc.RowsOf(x.entries.Prefix(o.Key)), nil
 	}
 	e, ok := x.entries.Get(o.Key)
 	switch o.Verb {

@@ -28,8 +28,7 @@ func (p *Purge) Entry(e *Entry) *Entry {
 	}
 	bare := p.rows[e]
 	if bare == nil {
-		bare = new(Entry)
-		*bare = *e
+		bare = new(*e)
 		bare.Value = purgedValue[:0]
 		p.rows[e] = bare
 	}

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"bytes"
+	"cmp"
 	"time"
 
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -215,11 +216,7 @@ func (x *Txn) Reap(c *Reap) {
 // Load restores a row from a snapshot or from the history. If after is nil, it deletes the row
 // before instead. It returns false if the row's type belongs to another package.
 func (x *Txn) Load(before, after any) bool {
-	row := after
-	if row == nil {
-		row = before
-	}
-	switch r := row.(type) {
+	switch r := cmp.Or(after, before).(type) {
 	case *Entry:
 		old, _ := x.entries.Get(r.Key)
 		mvcc.Load(&x.entries, r.Key, r, after != nil)

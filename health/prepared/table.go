@@ -1,6 +1,8 @@
 package prepared
 
 import (
+	"cmp"
+
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/internal/text/lettercase"
 )
@@ -44,11 +46,7 @@ func (t Table) Lookup(q *Lookup, w *mvcc.Watch) (*Query, uint64) {
 
 // List returns the result of a [List], and the index of the last change to any query.
 func (t Table) List(w *mvcc.Watch) ([]*Query, uint64) {
-	out := []*Query{}
-	for _, q := range t.queries.Prefix("", nil) {
-		out = append(out, q)
-	}
-	return out, t.index(w)
+	return mvcc.Collect(t.queries, "", nil), t.index(w)
 }
 
 func (t Table) index(w *mvcc.Watch) uint64 {
@@ -201,11 +199,7 @@ func (x *Txn) unlink(q *Query) {
 // Load restores a row from a snapshot or from the history. If after is nil, it deletes the
 // row. It returns false for rows of other packages.
 func (x *Txn) Load(before, after any) bool {
-	row := after
-	if row == nil {
-		row = before
-	}
-	switch r := row.(type) {
+	switch r := cmp.Or(after, before).(type) {
 	case *Query:
 		if old, ok := x.queries.Get(r.ID); ok {
 			x.unlink(old)

@@ -47,7 +47,7 @@ func (t Table) Members(node string, w *mvcc.Watch) []Member {
 }
 
 // Nodes returns all nodes, ordered by name.
-func (t Table) Nodes(w *mvcc.Watch) []*Node { return collect(t.nodes, "", w) }
+func (t Table) Nodes(w *mvcc.Watch) []*Node { return mvcc.Collect(t.nodes, "", w) }
 
 // Check returns a check, or nil.
 func (t Table) Check(node, id string) *Check {
@@ -82,13 +82,5 @@ func (t Table) Moved(serverID, serviceID string) bool {
 // Receipts returns the [Receipt] of each instance that a server has moved to a shared node but not
 // yet deleted locally.
 func (t Table) Receipts(serverID string) []*Receipt {
-	return collect(t.receipts, key(serverID, ""), nil)
-}
-
-func collect[R any](m mvcc.Map[R], prefix string, w *mvcc.Watch) []R {
-	rows := []R{}
-	for _, row := range m.Prefix(prefix, w) {
-		rows = append(rows, row)
-	}
-	return rows
+	return mvcc.Collect(t.receipts, key(serverID, ""), nil)
 }

@@ -240,3 +240,21 @@ func Load[V any](t *Txn[V], key string, row V, exists bool) {
 		t.Delete(key)
 	}
 }
+
+// Collect returns the rows of [Map.Prefix] as a list, which is never nil.
+func Collect[R any](m Map[R], prefix string, w *Watch) []R {
+	rows := []R{}
+	for _, row := range m.Prefix(prefix, w) {
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+// RowsOf returns the rows of pairs as a list, which is never nil.
+func RowsOf[R any](pairs []Pair[R]) []R {
+	rows := make([]R, len(pairs))
+	for i, p := range pairs {
+		rows[i] = p.Row
+	}
+	return rows
+}

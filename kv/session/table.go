@@ -1,6 +1,8 @@
 package session
 
 import (
+	"cmp"
+
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/internal/text/lettercase"
 )
@@ -51,11 +53,7 @@ func (t Table) List(q *List, w *mvcc.Watch) ([]*Session, uint64) {
 	if q.Node != "" {
 		from, prefix = t.byNode, nodeKey(q.Node, "")
 	}
-	out := []*Session{}
-	for _, s := range from.Prefix(prefix, nil) {
-		out = append(out, s)
-	}
-	return out, t.index(w)
+	return mvcc.Collect(from, prefix, nil), t.index(w)
 }
 
 func (t Table) index(w *mvcc.Watch) uint64 {
@@ -100,19 +98,11 @@ func (x *Txn) Session(id string) *Session {
 }
 
 // On returns the sessions of a node, ordered by ID.
-func (x *Txn) On(node string) []*Session { return rows(x.byNode.Prefix(nodeKey(node, ""))) }
+func (x *Txn) On(node string) []*Session { return mvcc.RowsOf(x.byNode.Prefix(nodeKey(node, ""))) }
 
 // LinkedTo returns the sessions that depend on a check, ordered by ID.
 func (x *Txn) LinkedTo(node, check string) []*Session {
-	return rows(x.byCheck.Prefix(checkKey(node, check, "")))
-}
-
-func rows(pairs []mvcc.Pair[*Session]) []*Session {
-	out := make([]*Session, len(pairs))
-	for i, p := range pairs {
-		out[i] = p.Row
-	}
-	return out
+	return mvcc.RowsOf(x.byCheck.Prefix(checkKey(node, check, "")))
 }
 
 // Create writes a new session.
@@ -153,11 +143,7 @@ func (x *Txn) unlink(s *Session) {
 // Load restores a row from a snapshot or from the history. If after is nil, it deletes the
 // row. It returns false for rows of other packages.
 func (x *Txn) Load(before, after any) bool {
-	row := after
-	if row == nil {
-		row = before
-	}
-	switch r := row.(type) {
+	switch r := cmp.Or(after, before).(type) {
 	case *Session:
 		if old := x.Session(r.ID); old != nil {
 			x.unlink(old)
