@@ -63,14 +63,9 @@ const maintenance = "maintenance"
 // among the instance's checks, unless the instance or its node is in maintenance mode.
 func aggregateHealth(e health.Entry, dc string) *localHealth {
 	out := &localHealth{Service: newAgentService(e.Service, dc)}
-	inMaintenance := false
-	for _, check := range e.Checks {
-		inMaintenance = inMaintenance || check.ID == health.NodeMaintenance ||
-			strings.HasPrefix(check.ID, health.ServiceMaintenancePrefix)
-	}
 	out.Checks = lazily(e.Checks, newLocalHealthCheck, nil)
 	out.AggregatedStatus = string(e.Worst())
-	if inMaintenance {
+	if e.InMaintenance() {
 		out.AggregatedStatus = maintenance
 	}
 	return out

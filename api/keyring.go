@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/api/apitype"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // keyPool counts how many members of a gossip pool have each key. The pool is either the LAN pool
@@ -157,8 +158,5 @@ func (c *call) keyPools(change apitype.KeyChange, key []byte, local bool) ([]*ke
 
 // keyErrors combines several messages into one error, in the format that clients expect.
 func keyErrors(texts ...string) error {
-	if len(texts) == 1 {
-		return refuse(http.StatusInternalServerError, "1 error occurred:\n\t* %s\n\n", texts[0])
-	}
-	return refuse(http.StatusInternalServerError, "%d errors occurred:\n\t* %s\n\n", len(texts), strings.Join(texts, "\n\t* "))
+	return refuse(http.StatusInternalServerError, "%s occurred:\n\t* %s\n\n", wording.Count(len(texts), "error", "errors"), strings.Join(texts, "\n\t* "))
 }

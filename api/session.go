@@ -225,11 +225,7 @@ func listLocks(c *call) (any, error) {
 	}
 	out := make([]lockShape, len(found))
 	for i, l := range found {
-		out[i] = lockShape{Key: l.Key, Session: l.Session, Fence: l.FencingToken}
-		if l.Since != 0 {
-			since := time.UnixMilli(l.Since).UTC()
-			out[i].Since = &since
-		}
+		out[i] = lockShape{Key: l.Key, Session: l.Session, Fence: l.FencingToken, Since: timeIfKnown(l.Since)}
 	}
 	return out, nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog/consumer"
+	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/limit/cache"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
@@ -161,12 +162,7 @@ func (f *feed) run(since uint64) {
 			f.add(&link{index: since, failure: err})
 			return
 		default:
-			pause := time.NewTimer(feedPause)
-			select {
-			case <-pause.C:
-			case <-f.ctx.Done():
-				pause.Stop()
-			}
+			backoff.Sleep(f.ctx, feedPause)
 		}
 	}
 }

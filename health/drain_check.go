@@ -56,14 +56,14 @@ func (c *Check) isDrain() bool {
 	return c.Type == TypeDrain && c.ID == ServiceMaintenancePrefix+c.ServiceID
 }
 
-// drains reports whether the policy, which may be nil, drains an instance.
-func (p *TrafficPolicy) drains(s *catalog.Service) bool {
+// Drains reports whether the policy, which may be nil, drains an instance.
+func (p *TrafficPolicy) Drains(s *catalog.Service) bool {
 	rule := p.Match(s)
 	return rule >= 0 && p.Weights[rule].Drains()
 }
 
 // drained reports whether a drain or the policy excludes an instance.
-func (t Traffic) drained(s *catalog.Service) bool { return t.drains.of(s) != nil || t.policy.drains(s) }
+func (t Traffic) drained(s *catalog.Service) bool { return t.drains.of(s) != nil || t.policy.Drains(s) }
 
 // withDrain returns a copy of an entry's checks with the drain check inserted, in the order that
 // [Entry] documents. If the instance is in maintenance mode, it already has a check with that ID,
@@ -113,7 +113,7 @@ func (q *StateChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index
 		instances, changed := c.Instances(&catalog.Instances{Service: service, NodeMeta: q.NodeMeta}, w)
 		index = max(index, changed)
 		for _, in := range instances {
-			if p.drains(in.Service) && t.drains.of(in.Service) == nil {
+			if p.Drains(in.Service) && t.drains.of(in.Service) == nil {
 				drains = append(drains, drainCheck(in.Service, nil))
 			}
 		}

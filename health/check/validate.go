@@ -217,11 +217,7 @@ func validateTaggedAddresses(s *catalog.Service) error {
 // knownStatus reports whether clients may set the status. An empty status means
 // critical.
 func knownStatus(s health.Status) bool {
-	switch s {
-	case "", health.Passing, health.Warning, health.Critical:
-		return true
-	}
-	return false
+	return s == "" || s.Known()
 }
 
 // invalid returns an error of code [mvcc.Invalid].

@@ -154,7 +154,7 @@ func MostRelevantAt(at int64) func(a, b Removal) int {
 // empty. Such a rule is how an operator states that no instance is expected.
 func IsIntended(t health.Table, service, tag string) bool {
 	policy, _ := t.TrafficPolicy(service, nil)
-	return drains(policy, &catalog.Service{Name: service, Tags: []string{tag}})
+	return policy.Drains(&catalog.Service{Name: service, Tags: []string{tag}})
 }
 
 // Unintended returns the removals that the operator has not declared as intended with a traffic

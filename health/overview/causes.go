@@ -292,7 +292,7 @@ func (all *causes) findOnsets(s Step) {
 		case *catalog.Service:
 			if undated := all.drained[fold(now.Name)]; len(undated) > 0 {
 				policy, _ := s.Health.TrafficPolicy(now.Name, nil)
-				if old, _ := change.Before.(*catalog.Service); old == nil || fold(old.Name) != fold(now.Name) || !drains(policy, old) {
+				if old, _ := change.Before.(*catalog.Service); old == nil || fold(old.Name) != fold(now.Name) || !policy.Drains(old) {
 					found(undated, placeOf(now.Node, now.ID), s.At)
 				}
 			}
@@ -300,18 +300,12 @@ func (all *causes) findOnsets(s Step) {
 			old, _ := change.Before.(*health.TrafficPolicy)
 			undated := all.drained[fold(now.Service)]
 			for p := range undated {
-				if in := s.Catalog.Instance(p.node, p.id); in != nil && !drains(old, in) {
+				if in := s.Catalog.Instance(p.node, p.id); in != nil && !old.Drains(in) {
 					found(undated, p, s.At)
 				}
 			}
 		}
 	}
-}
-
-// drains reports whether a traffic policy gives an instance weight 0. The policy may be nil.
-func drains(p *health.TrafficPolicy, s *catalog.Service) bool {
-	rule := p.Match(s)
-	return rule >= 0 && p.Weights[rule].Drains()
 }
 
 // worseCause sorts causes with the worst first, mainly by the fraction of unavailable instances in
