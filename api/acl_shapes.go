@@ -111,8 +111,7 @@ func newToken(t *acl.Token) *token {
 		Roles: newLinks(t.Roles), Local: t.Local, AuthMethod: t.AuthMethod, CreateTime: time.Unix(0, t.CreatedAt).UTC(),
 		Hash: contentHash(t.Description, t.Grants, t.Roles, t.Local, t.AuthMethod, t.ExpiresAt), CreateIndex: t.CreateIndex, ModifyIndex: t.ModifyIndex}
 	if t.ExpiresAt != 0 {
-		end := time.Unix(0, t.ExpiresAt).UTC()
-		out.ExpirationTime = &end
+		out.ExpirationTime = new(time.Unix(0, t.ExpiresAt).UTC())
 	}
 	return out
 }

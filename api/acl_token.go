@@ -131,9 +131,7 @@ func cloneToken(c *call) (any, error) {
 	}
 	clone := *source
 	clone.Accessor, clone.Secret, clone.CreatedAt = uuid.NewV4().String(), acl.Secret(uuid.NewV4().String()), time.Now().UnixNano()
-	if body.Description != "" {
-		clone.Description = body.Description
-	}
+	clone.Description = cmp.Or(body.Description, source.Description)
 	return c.setToken(&clone, true)
 }
 

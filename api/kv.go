@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -111,10 +112,7 @@ func listKeys(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	separator := c.value("separator")
-	if separator == "" {
-		separator = c.value("seperator") // a misspelling that clients rely on
-	}
+	separator := cmp.Or(c.value("separator"), c.value("seperator")) // a misspelling that clients rely on
 	keys, meta, err := keyRead[[]string]{
 		query: func(prefix string) any { return &kv.Keys{Prefix: prefix, Separator: separator} },
 		found: func(keys []string) bool { return len(keys) > 0 },

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -42,11 +43,8 @@ func raftConfiguration(c *call) (any, error) {
 	}
 	servers := make([]raftServer, 0, len(known.Servers))
 	for _, s := range known.Servers {
-		shown := raftServer{s.ID, s.Node, s.Address, s.Leader, raftProtocol, s.Voter, s.LastIndex}
-		if shown.Node == "" {
-			shown.Node = textUnknownServer
-		}
-		servers = append(servers, shown)
+		name := cmp.Or(s.Node, textUnknownServer)
+		servers = append(servers, raftServer{s.ID, name, s.Address, s.Leader, raftProtocol, s.Voter, s.LastIndex})
 	}
 	return struct {
 		Servers []raftServer

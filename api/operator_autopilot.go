@@ -168,14 +168,10 @@ func newAutopilotServer(s apitype.ServerHealth) autopilotServer {
 	case s.Voter:
 		status = "voter"
 	}
-	meta := s.Meta
-	if meta == nil {
-		meta = map[string]string{}
-	}
 	return autopilotServer{
 		ID: s.ID, Name: s.Name, Address: s.Address, NodeStatus: s.Status, Version: s.Version,
 		LastContact: span(s.LastContact), LastTerm: s.LastTerm, LastIndex: s.LastIndex,
-		Healthy: s.Healthy, Reason: s.Reason, StableSince: s.StableSince.UTC(), Status: status, Meta: meta,
+		Healthy: s.Healthy, Reason: s.Reason, StableSince: s.StableSince.UTC(), Status: status, Meta: nonNilMap(s.Meta),
 		// Muster has no other node types. Every server becomes a voter once it is stable.
 		NodeType: "voter",
 	}

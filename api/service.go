@@ -33,12 +33,9 @@ type agentServiceShape struct {
 }
 
 func newAgentService(s *catalog.Service, dc string) *agentServiceShape {
-	out := &agentServiceShape{Kind: s.Kind, ID: s.ID, Service: s.Name, Tags: nonNilList(s.Tags), Meta: s.Meta, Port: s.Port, Ports: s.Ports,
+	out := &agentServiceShape{Kind: s.Kind, ID: s.ID, Service: s.Name, Tags: nonNilList(s.Tags), Meta: nonNilMap(s.Meta), Port: s.Port, Ports: s.Ports,
 		Address: s.Address, SocketPath: s.SocketPath, TaggedAddresses: s.TaggedAddresses, Weights: s.Weights,
 		EnableTagOverride: s.EnableTagOverride, Proxy: s.Proxy, Datacenter: dc, Locality: s.Locality}
-	if out.Meta == nil {
-		out.Meta = map[string]string{}
-	}
 	if s.Native {
 		out.Connect = &connect{Native: true}
 	}

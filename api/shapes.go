@@ -93,16 +93,12 @@ type instance struct {
 
 func newInstance(i *catalog.Instance, dc string) *instance {
 	n, s := i.Node, i.Service
-	out := &instance{ID: n.ID, Node: n.Name, Address: n.Address, Datacenter: dc, TaggedAddresses: n.TaggedAddresses,
+	return &instance{ID: n.ID, Node: n.Name, Address: n.Address, Datacenter: dc, TaggedAddresses: n.TaggedAddresses,
 		NodeMeta: n.Meta, ServiceKind: s.Kind, ServiceID: s.ID, ServiceName: s.Name, ServiceTags: nonNilList(s.Tags),
 		ServiceAddress: s.Address, ServiceTaggedAddresses: s.TaggedAddresses, ServiceWeights: s.Weights,
-		ServiceMeta: s.Meta, ServicePort: s.Port, ServicePorts: s.Ports, ServiceSocketPath: s.SocketPath,
+		ServiceMeta: nonNilMap(s.Meta), ServicePort: s.Port, ServicePorts: s.Ports, ServiceSocketPath: s.SocketPath,
 		ServiceEnableTagOverride: s.EnableTagOverride, ServiceProxy: s.Proxy, ServiceConnect: connect{s.Native},
 		ServiceLocality: s.Locality, CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex}
-	if out.ServiceMeta == nil {
-		out.ServiceMeta = map[string]string{}
-	}
-	return out
 }
 
 // healthCheck is the JSON form of a check and its current status.

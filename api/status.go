@@ -59,3 +59,11 @@ func nonNilList[T any](list []T) []T {
 	}
 	return list
 }
+
+// nonNilMap returns an empty map instead of nil, which JSON would show as null.
+func nonNilMap(m map[string]string) map[string]string {
+	if m == nil {
+		return map[string]string{}
+	}
+	return m
+}

@@ -152,13 +152,11 @@ const levelTrace = slog.LevelDebug - 4
 // logLevel parses the name of a log level. The default is info.
 func logLevel(name string) (slog.Level, bool) {
 	switch strings.ToLower(name) {
-	case "":
-		return slog.LevelInfo, true
 	case "trace":
 		return levelTrace, true
 	case "debug":
 		return slog.LevelDebug, true
-	case "info":
+	case "", "info":
 		return slog.LevelInfo, true
 	case "warn":
 		return slog.LevelWarn, true

@@ -241,8 +241,7 @@ func newTxnResult(r *health.TxnResult, dc string) txnResult {
 	var out txnResult
 	switch {
 	case r.KV != nil:
-		e := newEntry(r.KV)
-		out.KV = &e
+		out.KV = new(newEntry(r.KV))
 	case r.Node != nil:
 		out.Node = newNode(r.Node, dc)
 	case r.Service != nil:

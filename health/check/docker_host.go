@@ -33,10 +33,7 @@ func dockerHost(env func(string) string) (*http.Transport, string, error) {
 		DisableCompression:     true,
 		MaxResponseHeaderBytes: MaxResponseHeader,
 	}
-	host := env("DOCKER_HOST")
-	if host == "" {
-		host = defaultDockerHost
-	}
+	host := cmp.Or(env("DOCKER_HOST"), defaultDockerHost)
 	scheme, address, ok := strings.Cut(host, "://")
 	if !ok {
 		scheme, address = "tcp", host

@@ -18,12 +18,10 @@ type tcpChecker struct {
 }
 
 func newTCPChecker(d *Definition, base *tls.Config, limit int) *tcpChecker {
-	c := &tcpChecker{address: d.TCP, label: "TCP", limit: limit}
+	c := &tcpChecker{address: d.TCP, label: "TCP", dial: dial, limit: limit}
 	if d.TCPUseTLS {
 		c.label = "TCP+TLS"
 		c.dial = dialTLS(tlsConfig(d, base), c.address)
-	} else {
-		c.dial = dial
 	}
 	return c
 }

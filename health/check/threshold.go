@@ -1,6 +1,10 @@
 package check
 
-import "github.com/muster-sd/muster/health"
+import (
+	"cmp"
+
+	"github.com/muster-sd/muster/health"
+)
 
 // thresholds suppresses a check's results until enough successes or failures have occurred in a
 // row. Both counters start at their limits, so that the first result always applies.
@@ -14,17 +18,13 @@ type thresholds struct {
 
 // newThresholds returns the thresholds of a check that has not run yet.
 func newThresholds(d *Definition) thresholds {
-	c := thresholds{
+	return thresholds{
 		successes:      d.SuccessBeforePassing,
 		failures:       d.FailuresBeforeCritical,
 		beforePassing:  d.SuccessBeforePassing,
-		beforeWarning:  d.FailuresBeforeWarning,
+		beforeWarning:  cmp.Or(d.FailuresBeforeWarning, d.FailuresBeforeCritical),
 		beforeCritical: d.FailuresBeforeCritical,
 	}
-	if c.beforeWarning == 0 {
-		c.beforeWarning = c.beforeCritical
-	}
-	return c
 }
 
 // resume returns the thresholds for a check that already has the given status from earlier runs, so
