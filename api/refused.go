@@ -32,9 +32,7 @@ func (h *Handler) RefusedRegistrations() []apitype.RefusedRegistration {
 // service and port, because some clients choose a new ID each time they start.
 func (all *refusedRegistrations) note(body *serviceRegistration, err error) {
 	r := apitype.RefusedRegistration{Service: clip(body.Name), ID: clip(body.ID), Port: cmp.Or(body.Port, body.Ports.Default()), Time: time.Now()}
-	if r.ID == "" {
-		r.ID = r.Service
-	}
+	r.ID = cmp.Or(r.ID, r.Service)
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.list = slices.DeleteFunc(all.list, func(old apitype.RefusedRegistration) bool {

@@ -93,10 +93,7 @@ func metadataText(key, value string) string {
 	if strings.ContainsAny(key, "`= ") {
 		key = escapeKey(key)
 	}
-	if strings.IndexByte(value, '`') >= 0 {
-		value = strings.ReplaceAll(value, "`", "``")
-	}
-	return key + "=" + value
+	return key + "=" + strings.ReplaceAll(value, "`", "``")
 }
 
 // escapeKey escapes backquotes, equals signs, and leading and trailing spaces.
@@ -116,8 +113,5 @@ func escapeKey(key string) string {
 
 // escapeText doubles backslashes, because the library reads them as escapes.
 func escapeText(s string) string {
-	if strings.IndexByte(s, '\\') < 0 {
-		return s
-	}
 	return strings.ReplaceAll(s, `\`, `\\`)
 }
