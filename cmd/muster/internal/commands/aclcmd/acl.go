@@ -38,13 +38,13 @@ func aclCommand() *cli.Command {
 
 // aclFlags are the flags that most ACL commands share.
 type aclFlags struct {
-	connection cli.Connection
-	format     cli.Format
-	meta       bool
+	cli.Connection
+	format cli.Format
+	meta   bool
 }
 
 func (f *aclFlags) Define(flags *flag.FlagSet) {
-	f.connection.DefineServer(flags)
+	f.DefineServer(flags)
 	f.format.Define(flags)
 	flags.BoolVar(&f.meta, "meta", false, "Also show the hash and Raft indexes.")
 }

@@ -38,9 +38,9 @@ func authMethodCommand() *cli.Command {
 				Summary:  "Delete an auth method with its binding rules and tokens",
 				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl auth-method delete -name=ci"}},
 				New: func() cli.Runner {
-					return &deleteRunner[api.ACLAuthMethod]{
+					return cli.WithClient(&deleteRunner[api.ACLAuthMethod]{
 						one: methodReference(), title: "Auth method", id: func(m *api.ACLAuthMethod) string { return m.Name }, remove: (*api.ACL).AuthMethodDelete,
-					}
+					})
 				},
 			},
 			{
@@ -48,10 +48,10 @@ func authMethodCommand() *cli.Command {
 				Summary:  "List all auth methods, without their configuration",
 				Examples: []cli.Example{{Description: "Print the full list", Line: "muster acl auth-method list"}},
 				New: func() cli.Runner {
-					return &listRunner[*api.ACLAuthMethodListEntry]{
+					return cli.WithClient(&listRunner[*api.ACLAuthMethodListEntry]{
 						kinds: "auth methods", list: (*api.ACL).AuthMethodList,
 						title: func(m *api.ACLAuthMethodListEntry) string { return m.Name }, show: (*printer).methodEntry,
-					}
+					})
 				},
 			},
 			{
@@ -59,7 +59,7 @@ func authMethodCommand() *cli.Command {
 				Summary:  "Show an auth method",
 				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl auth-method read -name=ci"}},
 				New: func() cli.Runner {
-					return &readRunner[api.ACLAuthMethod]{one: methodReference(), show: (*printer).method}
+					return cli.WithClient(&readRunner[api.ACLAuthMethod]{one: methodReference(), show: (*printer).method})
 				},
 			},
 			{
@@ -67,7 +67,7 @@ func authMethodCommand() *cli.Command {
 				Summary:  "Update an auth method",
 				Details:  "Changes only the specified fields, unless -no-merge is set.",
 				Examples: []cli.Example{{Description: "Replace the configuration", Line: "muster acl auth-method update -name=ci -config=@ci.json"}},
-				New:      func() cli.Runner { return &updateMethodRunner{one: methodReference()} },
+				New:      func() cli.Runner { return cli.WithClient(&updateMethodRunner{one: methodReference()}) },
 			},
 		},
 	}
@@ -159,7 +159,7 @@ func (r *createMethodRunner) Run(streams cli.Streams, _ []string) error {
 	if err := r.fields.change(method, true, streams.In); err != nil {
 		return err
 	}
-	client, err := r.connection.Client()
+	client, err := r.Client()
 	if err != nil {
 		return err
 	}
@@ -184,12 +184,8 @@ func (r *updateMethodRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace all fields except the name and type, clearing those not specified.")
 }
 
-func (r *updateMethodRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	method, err := r.one.read(client, r.connection.QueryOptions())
+func (r *updateMethodRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	method, err := r.one.read(client, r.QueryOptions())
 	if err != nil {
 		return err
 	}

@@ -36,23 +36,23 @@ a claim of a JWT.`,
 				Summary:  "Delete a binding rule, keeping existing tokens",
 				Examples: []cli.Example{{Description: "Select by ID prefix", Line: "muster acl binding-rule delete -id=8fb7"}},
 				New: func() cli.Runner {
-					return &deleteRunner[api.ACLBindingRule]{
+					return cli.WithClient(&deleteRunner[api.ACLBindingRule]{
 						one: ruleReference(), title: "Binding rule", id: func(r *api.ACLBindingRule) string { return r.ID }, remove: (*api.ACL).BindingRuleDelete,
-					}
+					})
 				},
 			},
 			{
 				Name:     "list",
 				Summary:  "List binding rules",
 				Examples: []cli.Example{{Description: "List the rules of one auth method", Line: "muster acl binding-rule list -method=ci"}},
-				New:      func() cli.Runner { return &listRulesRunner{} },
+				New:      func() cli.Runner { return cli.WithClient(&listRulesRunner{}) },
 			},
 			{
 				Name:     "read",
 				Summary:  "Show a binding rule",
 				Examples: []cli.Example{{Description: "Select by ID prefix", Line: "muster acl binding-rule read -id=8fb7"}},
 				New: func() cli.Runner {
-					return &readRunner[api.ACLBindingRule]{one: ruleReference(), show: (*printer).rule}
+					return cli.WithClient(&readRunner[api.ACLBindingRule]{one: ruleReference(), show: (*printer).rule})
 				},
 			},
 			{
@@ -60,7 +60,7 @@ a claim of a JWT.`,
 				Summary:  "Update a binding rule",
 				Details:  "Changes only the specified fields, unless -no-merge is set.",
 				Examples: []cli.Example{{Description: "Replace the selector", Line: "muster acl binding-rule update -id=8fb7 -selector='value.branch == \"next\"'"}},
-				New:      func() cli.Runner { return &updateRuleRunner{one: ruleReference()} },
+				New:      func() cli.Runner { return cli.WithClient(&updateRuleRunner{one: ruleReference()}) },
 			},
 		},
 	}
@@ -126,7 +126,7 @@ func (r *createRuleRunner) Run(streams cli.Streams, _ []string) error {
 	if err := r.fields.change(rule, true); err != nil {
 		return err
 	}
-	client, err := r.connection.Client()
+	client, err := r.Client()
 	if err != nil {
 		return err
 	}
@@ -146,12 +146,8 @@ func (r *listRulesRunner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.method, "method", "", "List only the rules of the auth method with this `name`.")
 }
 
-func (r *listRulesRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	rules, _, err := client.ACL().BindingRuleList(r.method, r.connection.QueryOptions())
+func (r *listRulesRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	rules, _, err := client.ACL().BindingRuleList(r.method, r.QueryOptions())
 	if err != nil {
 		return fmt.Errorf("cannot list the binding rules: %w", err)
 	}
@@ -176,12 +172,8 @@ func (r *updateRuleRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace all fields except the ID and auth method, clearing those not specified.")
 }
 
-func (r *updateRuleRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	rule, err := r.one.read(client, r.connection.QueryOptions())
+func (r *updateRuleRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	rule, err := r.one.read(client, r.QueryOptions())
 	if err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func (r *bootstrapRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	client, err := r.connection.Client()
+	client, err := r.Client()
 	if err != nil {
 		return err
 	}

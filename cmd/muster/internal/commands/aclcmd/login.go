@@ -104,21 +104,17 @@ func logoutCommand() *cli.Command {
 		Details: `Deletes the token that you run the command with. That token must have been created by a
 login, such as "muster login".`,
 		Examples: []cli.Example{{Description: "Delete the token stored in a file", Line: "muster logout -token-file=muster.token"}},
-		New:      func() cli.Runner { return &logoutRunner{} },
+		New:      func() cli.Runner { return cli.WithClient(&logoutRunner{}) },
 	}
 }
 
-type logoutRunner struct{ connection cli.Connection }
+type logoutRunner struct{ cli.Connection }
 
 func (r *logoutRunner) Define(flags *flag.FlagSet) {
-	r.connection.DefineServer(flags)
+	r.DefineServer(flags)
 }
 
-func (r *logoutRunner) Run(cli.Streams, []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
+func (r *logoutRunner) Run(_ cli.Streams, client *api.Client, _ []string) error {
 	if _, err := client.ACL().Logout(nil); err != nil {
 		return fmt.Errorf("cannot log out: %w", err)
 	}

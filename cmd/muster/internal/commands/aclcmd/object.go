@@ -72,12 +72,8 @@ func (r *readRunner[T]) Define(flags *flag.FlagSet) {
 	r.one.Define(flags)
 }
 
-func (r *readRunner[T]) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	found, err := r.one.read(client, r.connection.QueryOptions())
+func (r *readRunner[T]) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	found, err := r.one.read(client, r.QueryOptions())
 	if err != nil {
 		return err
 	}
@@ -96,12 +92,8 @@ type listRunner[T any] struct {
 	show  func(*printer, T)
 }
 
-func (r *listRunner[T]) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	found, _, err := r.list(client.ACL(), r.connection.QueryOptions())
+func (r *listRunner[T]) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	found, _, err := r.list(client.ACL(), r.QueryOptions())
 	if err != nil {
 		return fmt.Errorf("cannot list the %s: %w", r.kinds, err)
 	}
@@ -114,24 +106,20 @@ func (r *listRunner[T]) Run(streams cli.Streams, _ []string) error {
 
 // deleteRunner deletes one ACL object.
 type deleteRunner[T any] struct {
-	connection cli.Connection
-	one        *reference[T]
-	title      string // the kind of object for messages, such as "Policy"
-	id         func(*T) string
-	remove     func(*api.ACL, string, *api.WriteOptions) (*api.WriteMeta, error)
+	cli.Connection
+	one    *reference[T]
+	title  string // the kind of object for messages, such as "Policy"
+	id     func(*T) string
+	remove func(*api.ACL, string, *api.WriteOptions) (*api.WriteMeta, error)
 }
 
 func (r *deleteRunner[T]) Define(flags *flag.FlagSet) {
-	r.connection.DefineServer(flags)
+	r.DefineServer(flags)
 	r.one.Define(flags)
 }
 
-func (r *deleteRunner[T]) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	found, err := r.one.read(client, r.connection.QueryOptions())
+func (r *deleteRunner[T]) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	found, err := r.one.read(client, r.QueryOptions())
 	if err != nil {
 		return err
 	}

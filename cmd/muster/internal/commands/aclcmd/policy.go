@@ -33,9 +33,9 @@ func policyCommand() *cli.Command {
 				Summary:  "Delete a policy and unlink it from tokens and roles",
 				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl policy delete -name=web"}},
 				New: func() cli.Runner {
-					return &deleteRunner[api.ACLPolicy]{
+					return cli.WithClient(&deleteRunner[api.ACLPolicy]{
 						one: policyReference(), title: "Policy", id: func(p *api.ACLPolicy) string { return p.ID }, remove: (*api.ACL).PolicyDelete,
-					}
+					})
 				},
 			},
 			{
@@ -43,10 +43,10 @@ func policyCommand() *cli.Command {
 				Summary:  "List all policies, without their rules",
 				Examples: []cli.Example{{Description: "Print the full list", Line: "muster acl policy list"}},
 				New: func() cli.Runner {
-					return &listRunner[*api.ACLPolicyListEntry]{
+					return cli.WithClient(&listRunner[*api.ACLPolicyListEntry]{
 						kinds: "policies", list: (*api.ACL).PolicyList,
 						title: func(p *api.ACLPolicyListEntry) string { return p.Name }, show: (*printer).policyEntry,
-					}
+					})
 				},
 			},
 			{
@@ -54,7 +54,7 @@ func policyCommand() *cli.Command {
 				Summary:  "Show a policy and its rules",
 				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl policy read -name=web"}},
 				New: func() cli.Runner {
-					return &readRunner[api.ACLPolicy]{one: policyReference(), show: (*printer).policy, warnings: policyWarnings}
+					return cli.WithClient(&readRunner[api.ACLPolicy]{one: policyReference(), show: (*printer).policy, warnings: policyWarnings})
 				},
 			},
 			{
@@ -111,7 +111,7 @@ func (r *createPolicyRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	client, err := r.connection.Client()
+	client, err := r.Client()
 	if err != nil {
 		return err
 	}
@@ -148,11 +148,11 @@ func (r *updatePolicyRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	client, err := r.connection.Client()
+	client, err := r.Client()
 	if err != nil {
 		return err
 	}
-	policy, err := r.one.read(client, r.connection.QueryOptions())
+	policy, err := r.one.read(client, r.QueryOptions())
 	if err != nil {
 		return err
 	}

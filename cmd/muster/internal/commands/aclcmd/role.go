@@ -30,9 +30,9 @@ func roleCommand() *cli.Command {
 				Summary:  "Delete a role and unlink it from tokens",
 				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl role delete -name=web"}},
 				New: func() cli.Runner {
-					return &deleteRunner[api.ACLRole]{
+					return cli.WithClient(&deleteRunner[api.ACLRole]{
 						one: roleReference(), title: "Role", id: func(r *api.ACLRole) string { return r.ID }, remove: (*api.ACL).RoleDelete,
-					}
+					})
 				},
 			},
 			{
@@ -40,10 +40,10 @@ func roleCommand() *cli.Command {
 				Summary:  "List all roles",
 				Examples: []cli.Example{{Description: "Print the full list", Line: "muster acl role list"}},
 				New: func() cli.Runner {
-					return &listRunner[*api.ACLRole]{
+					return cli.WithClient(&listRunner[*api.ACLRole]{
 						kinds: "roles", list: (*api.ACL).RoleList,
 						title: func(r *api.ACLRole) string { return r.Name }, show: (*printer).roleEntry,
-					}
+					})
 				},
 			},
 			{
@@ -51,7 +51,7 @@ func roleCommand() *cli.Command {
 				Summary:  "Show a role",
 				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl role read -name=web"}},
 				New: func() cli.Runner {
-					return &readRunner[api.ACLRole]{one: roleReference(), show: (*printer).role}
+					return cli.WithClient(&readRunner[api.ACLRole]{one: roleReference(), show: (*printer).role})
 				},
 			},
 			{
@@ -63,7 +63,7 @@ existing ones.`,
 					{Description: "Add a policy", Line: "muster acl role update -name=web -policy-name=logs"},
 					{Description: "Replace all policies and identities", Line: "muster acl role update -name=web -policy-name=logs -no-merge"},
 				},
-				New: func() cli.Runner { return &updateRoleRunner{one: roleReference()} },
+				New: func() cli.Runner { return cli.WithClient(&updateRoleRunner{one: roleReference()}) },
 			},
 		},
 	}
@@ -95,11 +95,11 @@ func (r *createRoleRunner) Run(streams cli.Streams, _ []string) error {
 	if r.name == "" {
 		return errors.New("-name is required")
 	}
-	client, err := r.connection.Client()
+	client, err := r.Client()
 	if err != nil {
 		return err
 	}
-	given, err := r.grants.read(client, r.connection.QueryOptions(), streams.In)
+	given, err := r.grants.read(client, r.QueryOptions(), streams.In)
 	if err != nil {
 		return err
 	}
@@ -130,16 +130,12 @@ func (r *updateRoleRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace all fields except the ID and name, clearing those not specified.")
 }
 
-func (r *updateRoleRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
+func (r *updateRoleRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	role, err := r.one.read(client, r.QueryOptions())
 	if err != nil {
 		return err
 	}
-	role, err := r.one.read(client, r.connection.QueryOptions())
-	if err != nil {
-		return err
-	}
-	given, err := r.grants.read(client, r.connection.QueryOptions(), streams.In)
+	given, err := r.grants.read(client, r.QueryOptions(), streams.In)
 	if err != nil {
 		return err
 	}

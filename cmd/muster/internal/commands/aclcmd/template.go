@@ -25,7 +25,7 @@ func templatedPolicyCommand() *cli.Command {
 				Name:     "list",
 				Summary:  "List the names of all templated policies",
 				Examples: []cli.Example{{Description: "Print the full list", Line: "muster acl templated-policy list"}},
-				New:      func() cli.Runner { return &listTemplatesRunner{} },
+				New:      func() cli.Runner { return cli.WithClient(&listTemplatesRunner{}) },
 			},
 			{
 				Name:     "preview",
@@ -45,12 +45,8 @@ func templatedPolicyCommand() *cli.Command {
 
 type listTemplatesRunner struct{ aclFlags }
 
-func (r *listTemplatesRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	templates, _, err := client.ACL().TemplatedPolicyList(r.connection.QueryOptions())
+func (r *listTemplatesRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	templates, _, err := client.ACL().TemplatedPolicyList(r.QueryOptions())
 	if err != nil {
 		return fmt.Errorf("cannot list the templated policies: %w", err)
 	}
@@ -75,11 +71,11 @@ func (r *readTemplateRunner) Run(streams cli.Streams, _ []string) error {
 	if r.name == "" {
 		return errors.New("-name is required")
 	}
-	client, err := r.connection.Client()
+	client, err := r.Client()
 	if err != nil {
 		return err
 	}
-	template, _, err := client.ACL().TemplatedPolicyReadByName(r.name, r.connection.QueryOptions())
+	template, _, err := client.ACL().TemplatedPolicyReadByName(r.name, r.QueryOptions())
 	if err == nil && template == nil {
 		err = errors.New("not found")
 	}
@@ -126,7 +122,7 @@ func (r *previewTemplateRunner) Run(streams cli.Streams, _ []string) error {
 	case len(templates) != 1:
 		return errors.New("specify exactly one templated policy with -name or -file")
 	}
-	client, err := r.connection.Client()
+	client, err := r.Client()
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func tokenCommand() *cli.Command {
 				Examples: []cli.Example{
 					{Description: "Clone a token for another host", Line: "muster acl token clone -accessor-id=2bd2 -description='web-2'"},
 				},
-				New: func() cli.Runner { return &cloneTokenRunner{} },
+				New: func() cli.Runner { return cli.WithClient(&cloneTokenRunner{}) },
 			},
 			createTokenCommand(),
 			{
@@ -37,13 +37,13 @@ func tokenCommand() *cli.Command {
 				Summary:  "Delete a token",
 				Details:  "The token's permissions are revoked within a second.",
 				Examples: []cli.Example{{Description: "Select by accessor ID prefix", Line: "muster acl token delete -accessor-id=2bd2"}},
-				New:      func() cli.Runner { return &deleteTokenRunner{} },
+				New:      func() cli.Runner { return cli.WithClient(&deleteTokenRunner{}) },
 			},
 			{
 				Name:     "list",
 				Summary:  "List all tokens",
 				Examples: []cli.Example{{Description: "Print JSON", Line: "muster acl token list -format=json"}},
-				New:      func() cli.Runner { return &listTokensRunner{} },
+				New:      func() cli.Runner { return cli.WithClient(&listTokensRunner{}) },
 			},
 			{
 				Name:    "read",
@@ -93,12 +93,8 @@ func (r *cloneTokenRunner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.description, "description", "", "A description of the new token. Default: the description of the original token.")
 }
 
-func (r *cloneTokenRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	accessor, err := r.token.find(client, r.connection.QueryOptions())
+func (r *cloneTokenRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	accessor, err := r.token.find(client, r.QueryOptions())
 	if err != nil {
 		return err
 	}
@@ -110,21 +106,17 @@ func (r *cloneTokenRunner) Run(streams cli.Streams, _ []string) error {
 }
 
 type deleteTokenRunner struct {
-	connection cli.Connection
-	token      tokenRef
+	cli.Connection
+	token tokenRef
 }
 
 func (r *deleteTokenRunner) Define(flags *flag.FlagSet) {
-	r.connection.DefineServer(flags)
+	r.DefineServer(flags)
 	r.token.Define(flags)
 }
 
-func (r *deleteTokenRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	accessor, err := r.token.find(client, r.connection.QueryOptions())
+func (r *deleteTokenRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	accessor, err := r.token.find(client, r.QueryOptions())
 	if err != nil {
 		return err
 	}
@@ -137,12 +129,8 @@ func (r *deleteTokenRunner) Run(streams cli.Streams, _ []string) error {
 
 type listTokensRunner struct{ aclFlags }
 
-func (r *listTokensRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	tokens, _, err := client.ACL().TokenList(r.connection.QueryOptions())
+func (r *listTokensRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	tokens, _, err := client.ACL().TokenList(r.QueryOptions())
 	if err != nil {
 		return fmt.Errorf("cannot list the tokens: %w", err)
 	}
@@ -179,29 +167,29 @@ func (r *readTokenRunner) Run(streams cli.Streams, _ []string) error {
 	if r.self && (r.token.accessor != "" || r.expanded) {
 		return errors.New("-self cannot be combined with -accessor-id or -expanded")
 	}
-	client, err := r.connection.Client()
+	client, err := r.Client()
 	if err != nil {
 		return err
 	}
 	if r.self {
-		token, _, err := client.ACL().TokenReadSelf(r.connection.QueryOptions())
+		token, _, err := client.ACL().TokenReadSelf(r.QueryOptions())
 		if err != nil {
 			return fmt.Errorf("cannot read the current token: %w", err)
 		}
 		return r.printToken(streams.Out, token)
 	}
-	accessor, err := r.token.find(client, r.connection.QueryOptions())
+	accessor, err := r.token.find(client, r.QueryOptions())
 	if err != nil {
 		return err
 	}
 	if r.expanded {
-		token, _, err := client.ACL().TokenReadExpanded(accessor, r.connection.QueryOptions())
+		token, _, err := client.ACL().TokenReadExpanded(accessor, r.QueryOptions())
 		if err != nil {
 			return fmt.Errorf("cannot read the token %s: %w", accessor, err)
 		}
 		return r.print(streams.Out, token, func(s *printer) { s.expandedToken(token) })
 	}
-	token, _, err := client.ACL().TokenRead(accessor, r.connection.QueryOptions())
+	token, _, err := client.ACL().TokenRead(accessor, r.QueryOptions())
 	if err != nil {
 		return fmt.Errorf("cannot read the token %s: %w", accessor, err)
 	}

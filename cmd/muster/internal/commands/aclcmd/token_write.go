@@ -53,11 +53,11 @@ func (r *createTokenRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	client, err := r.connection.Client()
+	client, err := r.Client()
 	if err != nil {
 		return err
 	}
-	given, err := r.grants.read(client, r.connection.QueryOptions(), streams.In)
+	given, err := r.grants.read(client, r.QueryOptions(), streams.In)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ flag's -append variant, such as -append-policy-name.`,
 			{Description: "Add a policy", Line: "muster acl token update -accessor-id=2bd2 -append-policy-name=logs"},
 			{Description: "Remove all roles", Line: "muster acl token update -accessor-id=2bd2 -role-name="},
 		},
-		New: func() cli.Runner { return &updateTokenRunner{} },
+		New: func() cli.Runner { return cli.WithClient(&updateTokenRunner{}) },
 	}
 }
 
@@ -112,12 +112,8 @@ func (r *updateTokenRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.mergeNodes, "merge-node-identities", false, "Append the specified node identities. Deprecated: use -append-node-identity.")
 }
 
-func (r *updateTokenRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	accessor, err := r.token.find(client, r.connection.QueryOptions())
+func (r *updateTokenRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	accessor, err := r.token.find(client, r.QueryOptions())
 	if err != nil {
 		return err
 	}
@@ -125,18 +121,18 @@ func (r *updateTokenRunner) Run(streams cli.Streams, _ []string) error {
 	if len(r.added.template) > 0 { // -var applies to the appended template
 		r.added.variables, r.grants.variables = r.grants.variables, nil
 	}
-	given, err := r.grants.read(client, r.connection.QueryOptions(), streams.In)
+	given, err := r.grants.read(client, r.QueryOptions(), streams.In)
 	if err != nil {
 		return err
 	}
-	added, err := r.added.read(client, r.connection.QueryOptions(), streams.In)
+	added, err := r.added.read(client, r.QueryOptions(), streams.In)
 	if err != nil {
 		return err
 	}
 	if given.overlaps(added) {
 		return errors.New("cannot both replace and append to the same list")
 	}
-	token, _, err := client.ACL().TokenRead(accessor, r.connection.QueryOptions())
+	token, _, err := client.ACL().TokenRead(accessor, r.QueryOptions())
 	if err != nil {
 		return fmt.Errorf("cannot read the token to update: %w", err)
 	}

@@ -31,25 +31,21 @@ func datacentersCommand() *cli.Command {
 		Name:     "datacenters",
 		Summary:  "List the known datacenters",
 		Examples: []cli.Example{{Description: "Print the full list", Line: "muster catalog datacenters"}},
-		New:      func() cli.Runner { return &datacentersRunner{} },
+		New:      func() cli.Runner { return cli.WithClient(&datacentersRunner{}) },
 	}
 }
 
 type datacentersRunner struct {
-	connection cli.Connection
-	format     cli.Format
+	cli.Connection
+	format cli.Format
 }
 
 func (r *datacentersRunner) Define(flags *flag.FlagSet) {
-	r.connection.DefineServer(flags)
+	r.DefineServer(flags)
 	r.format.Define(flags)
 }
 
-func (r *datacentersRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
+func (r *datacentersRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
 	datacenters, err := client.Catalog().Datacenters()
 	if err != nil {
 		return fmt.Errorf("cannot list the datacenters: %w", err)
@@ -186,32 +182,28 @@ func catalogServicesCommand() *cli.Command {
 			{Description: "List services with their tags", Line: "muster catalog services -tags"},
 			{Description: "List the services on one node", Line: "muster catalog services -node=web-1"},
 		},
-		New: func() cli.Runner { return &catalogServicesRunner{} },
+		New: func() cli.Runner { return cli.WithClient(&catalogServicesRunner{}) },
 	}
 }
 
 type catalogServicesRunner struct {
-	connection cli.Connection
-	node       string
-	nodeMeta   cli.MapFlag
-	tags       bool
-	format     cli.Format
+	cli.Connection
+	node     string
+	nodeMeta cli.MapFlag
+	tags     bool
+	format   cli.Format
 }
 
 func (r *catalogServicesRunner) Define(flags *flag.FlagSet) {
-	r.connection.DefineServer(flags)
+	r.DefineServer(flags)
 	flags.StringVar(&r.node, "node", "", "List only services on the node with this `name` or ID.")
 	flags.Var(&r.nodeMeta, "node-meta", "Filter by node metadata, as `key=value`. May be repeated.")
 	flags.BoolVar(&r.tags, "tags", false, "Show the tags of each service.")
 	r.format.Define(flags)
 }
 
-func (r *catalogServicesRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	query := r.connection.QueryOptions()
+func (r *catalogServicesRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	query := r.QueryOptions()
 	query.NodeMeta = r.nodeMeta
 	services, err := r.services(client.Catalog(), query)
 	if err != nil {
@@ -220,7 +212,7 @@ func (r *catalogServicesRunner) Run(streams cli.Streams, _ []string) error {
 	if len(services) == 0 {
 		fmt.Fprintln(streams.Err, "No service matches.")
 	}
-	r.connection.HintFiltered(streams.Err, len(services), instancePermissions)
+	r.HintFiltered(streams.Err, len(services), instancePermissions)
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, services)
 	}

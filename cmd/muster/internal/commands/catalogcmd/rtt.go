@@ -23,27 +23,23 @@ func rttCommand() *cli.Command {
 The second node defaults to the agent's node. With -wan, name servers as
 NODE.DATACENTER, for example n1.dc1.`,
 		Examples: []cli.Example{{Description: "From this node to another", Line: "muster rtt n2"}, {Description: "Between two other nodes", Line: "muster rtt n2 n3"}},
-		New:      func() cli.Runner { return &rttRunner{} },
+		New:      func() cli.Runner { return cli.WithClient(&rttRunner{}) },
 	}
 }
 
 type rttRunner struct {
-	connection cli.Connection
-	wan        bool
-	format     cli.Format
+	cli.Connection
+	wan    bool
+	format cli.Format
 }
 
 func (r *rttRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
+	r.Connection.Define(flags)
 	flags.BoolVar(&r.wan, "wan", false, "Use the WAN coordinates of servers.")
 	r.format.Define(flags)
 }
 
-func (r *rttRunner) Run(streams cli.Streams, args []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
+func (r *rttRunner) Run(streams cli.Streams, client *api.Client, args []string) error {
 	if len(args) == 1 {
 		self, err := client.Agent().Self()
 		if err != nil {

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/hashicorp/consul/api"
+
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -14,32 +16,28 @@ func infoCommand() *cli.Command {
 		Name:     "info",
 		Summary:  "Show agent statistics",
 		Examples: []cli.Example{{Description: "Show all statistics", Line: "muster info"}, {Description: "Check whether this server is the leader", Line: "muster info | grep 'leader ='"}},
-		New:      func() cli.Runner { return &infoRunner{} },
+		New:      func() cli.Runner { return cli.WithClient(&infoRunner{}) },
 	}
 }
 
 type infoRunner struct {
-	connection cli.Connection
-	format     cli.Format
+	cli.Connection
+	format cli.Format
 }
 
 func (r *infoRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
+	r.Connection.Define(flags)
 	r.format.Define(flags)
 }
 
-func (r *infoRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
+func (r *infoRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
 	self, err := client.Agent().Self()
 	if err != nil {
 		return fmt.Errorf("cannot query the agent: %w", err)
 	}
 	groups, ok := self["Stats"]
 	if !ok {
-		return fmt.Errorf("the agent at %s returned no statistics", r.connection.ServerAddress())
+		return fmt.Errorf("the agent at %s returned no statistics", r.ServerAddress())
 	}
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, groups)

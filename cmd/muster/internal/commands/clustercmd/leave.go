@@ -2,7 +2,6 @@ package clustercmd
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"slices"
 
@@ -25,19 +24,13 @@ voter yet, the agent first waits up to six seconds for that server to become a v
 that does not happen and the agent is the last running voter, the agent stops without
 leaving the cluster, so that it keeps its vote. The command then fails.`,
 		Examples: []cli.Example{{Description: "Stop the local agent", Line: "muster leave"}},
-		New:      func() cli.Runner { return &leaveRunner{} },
+		New:      func() cli.Runner { return cli.WithClient(&leaveRunner{}) },
 	}
 }
 
-type leaveRunner struct{ connection cli.Connection }
+type leaveRunner struct{ cli.Connection }
 
-func (r *leaveRunner) Define(flags *flag.FlagSet) { r.connection.Define(flags) }
-
-func (r *leaveRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
+func (r *leaveRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
 	streams.Caution(leaveWarning(client))
 	if err := client.Agent().Leave(); err != nil {
 		return fmt.Errorf("cannot leave the cluster: %w", err)

@@ -34,25 +34,21 @@ Keep a server's old directory: it may hold the only copy of its cluster's data.`
 			{Description: "Join an agent with a non-default gossip port", Line: "muster join 10.0.0.1:8401"},
 			{Description: "Federate with another datacenter", Line: "muster join -wan 10.1.0.1"},
 		},
-		New: func() cli.Runner { return &joinRunner{} },
+		New: func() cli.Runner { return cli.WithClient(&joinRunner{}) },
 	}
 }
 
 type joinRunner struct {
-	connection cli.Connection
-	wan        bool
+	cli.Connection
+	wan bool
 }
 
 func (r *joinRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
+	r.Connection.Define(flags)
 	flags.BoolVar(&r.wan, "wan", false, "Federate with another datacenter through the WAN gossip port of one of its servers. The local agent must be a server.")
 }
 
-func (r *joinRunner) Run(streams cli.Streams, addresses []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
+func (r *joinRunner) Run(streams cli.Streams, client *api.Client, addresses []string) error {
 	for _, address := range addresses {
 		if strings.HasPrefix(address, "-") {
 			return fmt.Errorf("%q is neither an address nor a flag of this command", address)
@@ -89,26 +85,22 @@ warns if a server's removal must wait, because the other voters have no quorum w
 			{Description: "Remove a permanently failed node", Line: "muster force-leave web-3"},
 			{Description: "Also remove it from the member list", Line: "muster force-leave -prune web-3"},
 		},
-		New: func() cli.Runner { return &forceLeaveRunner{} },
+		New: func() cli.Runner { return cli.WithClient(&forceLeaveRunner{}) },
 	}
 }
 
 type forceLeaveRunner struct {
-	connection cli.Connection
-	options    api.ForceLeaveOpts
+	cli.Connection
+	options api.ForceLeaveOpts
 }
 
 func (r *forceLeaveRunner) Define(flags *flag.FlagSet) {
-	r.connection.Define(flags)
+	r.Connection.Define(flags)
 	flags.BoolVar(&r.options.Prune, "prune", false, "Also remove the member from the member list immediately, even if it has already left.")
 	flags.BoolVar(&r.options.WAN, "wan", false, "Affect only the WAN gossip pool. Name the node as NODE.DATACENTER.")
 }
 
-func (r *forceLeaveRunner) Run(streams cli.Streams, args []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
+func (r *forceLeaveRunner) Run(streams cli.Streams, client *api.Client, args []string) error {
 	var server string // the node ID, if the member is in the Raft configuration
 	if !r.options.WAN {
 		server = raftID(client, func(s *api.RaftServer) bool { return s.Node == args[0] })

@@ -24,7 +24,7 @@ func autopilotCommand() *cli.Command {
 				Name:     "get-config",
 				Summary:  "Show the Autopilot configuration",
 				Examples: []cli.Example{{Description: "Show all settings", Line: "muster operator autopilot get-config"}},
-				New:      func() cli.Runner { return &getAutopilotRunner{} },
+				New:      func() cli.Runner { return cli.WithClient(&getAutopilotRunner{}) },
 			},
 			{
 				Name:    "set-config",
@@ -46,7 +46,7 @@ quorum.`,
 					{Description: "Show server health", Line: "muster operator autopilot state"},
 					{Description: "Print JSON", Line: "muster operator autopilot state -format=json"},
 				},
-				New: func() cli.Runner { return &autopilotStateRunner{} },
+				New: func() cli.Runner { return cli.WithClient(&autopilotStateRunner{}) },
 			},
 			waitCommand(),
 		},
@@ -54,21 +54,17 @@ quorum.`,
 }
 
 type getAutopilotRunner struct {
-	connection cli.Connection
-	format     cli.Format
+	cli.Connection
+	format cli.Format
 }
 
 func (r *getAutopilotRunner) Define(flags *flag.FlagSet) {
-	r.connection.DefineServer(flags)
+	r.DefineServer(flags)
 	r.format.Define(flags)
 }
 
-func (r *getAutopilotRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	config, err := client.Operator().AutopilotGetConfiguration(r.connection.QueryOptions())
+func (r *getAutopilotRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	config, err := client.Operator().AutopilotGetConfiguration(r.QueryOptions())
 	if err != nil {
 		return fmt.Errorf("cannot read the configuration: %w", err)
 	}
@@ -202,22 +198,18 @@ type autopilotServer struct {
 }
 
 type autopilotStateRunner struct {
-	connection cli.Connection
-	format     cli.Format
+	cli.Connection
+	format cli.Format
 }
 
 func (r *autopilotStateRunner) Define(flags *flag.FlagSet) {
-	r.connection.DefineServer(flags)
+	r.DefineServer(flags)
 	r.format.Define(flags)
 }
 
-func (r *autopilotStateRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
+func (r *autopilotStateRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
 	state := new(autopilotReport)
-	if _, err := client.Raw().Query("/v1/operator/autopilot/state", state, r.connection.QueryOptions()); err != nil {
+	if _, err := client.Raw().Query("/v1/operator/autopilot/state", state, r.QueryOptions()); err != nil {
 		return fmt.Errorf("cannot read the Autopilot state: %w", err)
 	}
 	if r.format == cli.FormatJSON {

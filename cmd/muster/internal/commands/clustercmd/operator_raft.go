@@ -29,7 +29,7 @@ followers and named in a warning.`,
 					{Description: "List the Raft peers and their replication lag", Line: "muster operator raft list-peers"},
 					{Description: "List the peers when there is no leader", Line: "muster operator raft list-peers -stale"},
 				},
-				New: func() cli.Runner { return &listPeersRunner{} },
+				New: func() cli.Runner { return cli.WithClient(&listPeersRunner{}) },
 			},
 			recoverCommand(),
 			{
@@ -50,7 +50,7 @@ restarted before it can rejoin.`,
 				Details: `Without -id, the most up-to-date follower becomes the leader. Writes wait briefly during
 the transfer.`,
 				Examples: []cli.Example{{Description: "Transfer leadership before restarting the leader", Line: "muster operator raft transfer-leader"}},
-				New:      func() cli.Runner { return &transferLeaderRunner{} },
+				New:      func() cli.Runner { return cli.WithClient(&transferLeaderRunner{}) },
 			},
 		},
 	}
@@ -63,26 +63,22 @@ If quorum is permanently lost, see "muster operator raft recover -h".
 `
 
 type listPeersRunner struct {
-	connection cli.Connection
-	format     cli.Format
+	cli.Connection
+	format cli.Format
 }
 
 func (r *listPeersRunner) Define(flags *flag.FlagSet) {
-	r.connection.DefineServer(flags)
+	r.DefineServer(flags)
 	r.format.Define(flags)
 }
 
-func (r *listPeersRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	known, err := client.Operator().RaftGetConfiguration(r.connection.QueryOptions())
+func (r *listPeersRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	known, err := client.Operator().RaftGetConfiguration(r.QueryOptions())
 	if err != nil {
 		err = fmt.Errorf("cannot list the servers: %w", err)
 		// The default advice for this error explains how to elect a leader. That would mislead
 		// here, because a stale read needs no leader.
-		if r.connection.QueryOptions().AllowStale && strings.Contains(err.Error(), cli.NoLeader) {
+		if r.QueryOptions().AllowStale && strings.Contains(err.Error(), cli.NoLeader) {
 			return cli.WithAdvice(err, noServerAdvice)
 		}
 		return err
@@ -92,7 +88,7 @@ func (r *listPeersRunner) Run(streams cli.Streams, _ []string) error {
 	} else {
 		printPeers(streams.Out, known.Servers)
 	}
-	if gone := notAlive(client, known.Servers); r.connection.QueryOptions().Datacenter == "" && len(gone) > 0 {
+	if gone := notAlive(client, known.Servers); r.QueryOptions().Datacenter == "" && len(gone) > 0 {
 		fmt.Fprintf(streams.Err, "Warning: the agent reports that these servers are not alive: %s\n", strings.Join(gone, ", "))
 	}
 	return err
@@ -205,24 +201,20 @@ func (r *removePeerRunner) Run(streams cli.Streams, _ []string) error {
 }
 
 type transferLeaderRunner struct {
-	connection cli.Connection
-	id         string
+	cli.Connection
+	id string
 }
 
 func (r *transferLeaderRunner) Define(flags *flag.FlagSet) {
-	r.connection.DefineServer(flags)
+	r.DefineServer(flags)
 	flags.StringVar(&r.id, "id", "", "The `ID` of the new leader. Default: the most up-to-date follower.")
 }
 
-func (r *transferLeaderRunner) Run(streams cli.Streams, _ []string) error {
-	client, err := r.connection.Client()
-	if err != nil {
-		return err
-	}
-	done, err := client.Operator().RaftLeaderTransfer(r.id, r.connection.QueryOptions())
+func (r *transferLeaderRunner) Run(streams cli.Streams, client *api.Client, _ []string) error {
+	done, err := client.Operator().RaftLeaderTransfer(r.id, r.QueryOptions())
 	switch {
 	case err != nil && strings.Contains(err.Error(), "Could not find address for server id"):
-		return fmt.Errorf("cannot transfer leadership: %w. %s", err, describeVoters(client, r.connection.QueryOptions()))
+		return fmt.Errorf("cannot transfer leadership: %w. %s", err, describeVoters(client, r.QueryOptions()))
 	case err != nil:
 		return fmt.Errorf("cannot transfer leadership: %w", err)
 	case !done.Success:
