@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // cautionPause is the time that a user has to read a warning and cancel the command.
@@ -23,9 +25,6 @@ func (s Streams) CautionContext(ctx context.Context, warning string) {
 	fmt.Fprintln(s.Err, "Warning:", warning)
 	if IsTerminal(s.Err) {
 		fmt.Fprintf(s.Err, "Continuing in %s. Press Ctrl-C to cancel.\n", cautionPause)
-		select {
-		case <-ctx.Done():
-		case <-time.After(cautionPause):
-		}
+		backoff.Sleep(ctx, cautionPause)
 	}
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"embed"
 	"flag"
 	"fmt"
@@ -61,10 +62,7 @@ func completionScript(shellName, name, path string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("unsupported shell %q; supported shells: %s", shellName, strings.Join(shells(), ", "))
 	}
-	if path == "" {
-		path = name
-	}
-	return strings.NewReplacer("NAME", name, "PROGRAM", shell.Quote(path)).Replace(string(text)), nil
+	return strings.NewReplacer("NAME", name, "PROGRAM", shell.Quote(cmp.Or(path, name))).Replace(string(text)), nil
 }
 
 // completeArg is the first argument with which the completion scripts call the binary.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -201,7 +202,7 @@ func (c *Connection) Config() (*api.Config, error) {
 	resolved.failover = newFailover(c.withFallbacks(config))
 	if resolved.failover != nil && c.environment("HTTP_TIMEOUT") == "" {
 		resolved.failover.dial = dialPromptly
-		resolved.base.(*http.Transport).DialContext = resolved.failover.dial
+		transport.DialContext = resolved.failover.dial
 	}
 	return config, nil
 }
@@ -238,10 +239,7 @@ func baseURL(config *api.Config) string {
 
 // ServerAddress returns the agent's address as the user wrote it.
 func (c *Connection) ServerAddress() string {
-	if address := c.flagOrEnv(c.Address, "HTTP_ADDR"); address != "" {
-		return address
-	}
-	return defaultAddress
+	return cmp.Or(c.flagOrEnv(c.Address, "HTTP_ADDR"), defaultAddress)
 }
 
 // Secret returns the ACL token. Flags take precedence over environment variables. Among flags and

@@ -60,10 +60,7 @@ func (c *Connection) Timeout() (time.Duration, error) {
 
 // flagOrEnv returns the flag's value if it is set, and otherwise the environment setting.
 func (c *Connection) flagOrEnv(given sharedString, name string) string {
-	if given != "" {
-		return string(given)
-	}
-	return c.environment(name)
+	return cmp.Or(string(given), c.environment(name))
 }
 
 // AddressError wraps err in an error that reports the agent's address as invalid. If the address is

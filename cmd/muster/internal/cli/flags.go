@@ -3,6 +3,7 @@ package cli
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -40,11 +41,7 @@ func (m *MapFlag) Set(text string) error {
 
 // JoinPairs formats a map as key=value pairs, sorted by key.
 func JoinPairs(pairs map[string]string, separator string) string {
-	texts := make([]string, 0, len(pairs))
-	for key := range pairs {
-		texts = append(texts, key)
-	}
-	slices.Sort(texts)
+	texts := slices.Sorted(maps.Keys(pairs))
 	for i, key := range texts {
 		texts[i] = key + "=" + pairs[key]
 	}

@@ -117,19 +117,13 @@ func describeInstances(group []*api.ServiceEntry) string {
 // nodeAdvice returns a clause that tells the user where the instance e can be changed. The caller
 // appends it to the names of count nodes that are of the same kind as the node of e.
 func nodeAdvice(e *api.ServiceEntry, count int) string {
-	pick := func(one, several string) string {
-		if count == 1 {
-			return one
-		}
-		return several
-	}
 	switch meta := e.Node.Meta; {
 	case slices.ContainsFunc(e.Checks, func(c *api.HealthCheck) bool { return c.CheckID == health.SerfHealth }):
 		return ": run this command there"
 	case meta[shared.NodeMeta] != "":
-		return pick(", which is shared: run this command at one of its servers", ", which are shared: run this command at one of their servers")
+		return wording.Plural(count, ", which is shared: run this command at one of its servers", ", which are shared: run this command at one of their servers")
 	case meta[bridge.NodeMeta] != "":
-		return pick(", which belongs to a bridge", ", which belong to bridges") + ": change the instance at its source"
+		return wording.Plural(count, ", which belongs to a bridge", ", which belong to bridges") + ": change the instance at its source"
 	}
-	return pick(", which has", ", which have") + " no agent: use PUT /v1/catalog/deregister or /v1/catalog/register"
+	return wording.Plural(count, ", which has", ", which have") + " no agent: use PUT /v1/catalog/deregister or /v1/catalog/register"
 }

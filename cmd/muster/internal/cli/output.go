@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -20,9 +21,7 @@ type output struct {
 // Write satisfies io.Writer.
 func (r *output) Write(text []byte) (int, error) {
 	n, err := r.Writer.Write(text)
-	if err != nil && r.failed == nil {
-		r.failed = err
-	}
+	r.failed = cmp.Or(r.failed, err)
 	return n, err
 }
 

@@ -65,13 +65,11 @@ func (g *grantFlags) read(client *api.Client, q *api.QueryOptions, stdin io.Read
 	var out grants
 	var err error
 	acl := client.ACL()
-	policies := idsOf(acl.PolicyList, q, func(p *api.ACLPolicyListEntry) string { return p.ID })
-	out.policies, err = links("policy", g.policyIDs, g.policyNames, policies)
+	out.policies, err = links("policy", g.policyIDs, g.policyNames, policyIDs(acl, q))
 	if err != nil {
 		return nil, err
 	}
-	roles := idsOf(acl.RoleList, q, func(r *api.ACLRole) string { return r.ID })
-	out.roles, err = links("role", g.roleIDs, g.roleNames, roles)
+	out.roles, err = links("role", g.roleIDs, g.roleNames, roleIDs(acl, q))
 	if err != nil {
 		return nil, err
 	}
@@ -166,23 +164,17 @@ func (g *grantFlags) readTemplates(stdin io.Reader) ([]*api.ACLTemplatedPolicy, 
 
 // change replaces each list in g with the corresponding list in given, unless that list is nil.
 func (g *grants) change(given *grants) {
-	replace(&g.policies, given.policies)
-	replace(&g.roles, given.roles)
-	replace(&g.services, given.services)
-	replace(&g.nodes, given.nodes)
-	replace(&g.templates, given.templates)
+	setIf(given.policies != nil, &g.policies, given.policies)
+	setIf(given.roles != nil, &g.roles, given.roles)
+	setIf(given.services != nil, &g.services, given.services)
+	setIf(given.nodes != nil, &g.nodes, given.nodes)
+	setIf(given.templates != nil, &g.templates, given.templates)
 }
 
 // overlaps reports whether g and o both specify the same kind of list, such as the policies.
 func (g *grants) overlaps(o *grants) bool {
 	return (g.policies != nil && o.policies != nil) || (g.roles != nil && o.roles != nil) || (g.services != nil && o.services != nil) ||
 		(g.nodes != nil && o.nodes != nil) || (g.templates != nil && o.templates != nil)
-}
-
-func replace[T any](list *[]T, given []T) {
-	if given != nil {
-		*list = given
-	}
 }
 
 // add appends the given grants that g does not already contain.

@@ -24,6 +24,7 @@ import (
 	"github.com/muster-sd/muster/agent/transport/listen"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/unit"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 func agentCommand() *cli.Command {
@@ -188,12 +189,7 @@ func (r *agentRunner) watch(ctx context.Context, cfg *config.Config) <-chan stru
 		return nil
 	}
 	changed := make(chan struct{}, 1)
-	go config.Watch(ctx, r.flags.Sources(), func() {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	})
+	go config.Watch(ctx, r.flags.Sources(), func() { loop.Wake(changed) })
 	return changed
 }
 

@@ -11,14 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/process/logging"
 )
 
-// logSink is a log destination that must be closed.
-type logSink interface {
-	io.Writer
-	io.Closer
-}
-
 // openSyslog connects to syslog.
-func openSyslog(facility string) (logSink, error) {
+func openSyslog(facility string) (io.WriteCloser, error) {
 	created, err := logging.OpenSyslog(facility)
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface
@@ -28,7 +22,7 @@ func openSyslog(facility string) (logSink, error) {
 
 // openLogs returns a writer to out and all configured log destinations, and a function that closes
 // them. If openLogs fails, it has closed out.
-func openLogs(cfg *config.Config, out logSink, signals <-chan os.Signal, syslog func(string) (logSink, error)) (io.Writer, func() error, error) {
+func openLogs(cfg *config.Config, out io.WriteCloser, signals <-chan os.Signal, syslog func(string) (io.WriteCloser, error)) (io.Writer, func() error, error) {
 	all, opened := []io.Writer{out}, []io.Closer{out}
 	closeAll := func() error {
 		var err error
@@ -58,7 +52,7 @@ func openLogs(cfg *config.Config, out logSink, signals <-chan os.Signal, syslog 
 
 // awaitSyslog retries connecting to syslog until it succeeds, a shutdown signal arrives, or the
 // attempts run out.
-func awaitSyslog(facility string, signals <-chan os.Signal, open func(string) (logSink, error)) (logSink, error) {
+func awaitSyslog(facility string, signals <-chan os.Signal, open func(string) (io.WriteCloser, error)) (io.WriteCloser, error) {
 	pause := time.NewTicker(syslogPause)
 	defer pause.Stop()
 	for try := 1; ; try++ {

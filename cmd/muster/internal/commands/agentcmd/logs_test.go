@@ -3,6 +3,7 @@ package agentcmd
 import (
 	"bytes"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,7 +26,7 @@ func TestLogsOfAnAgent(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.log")
 	var out, system closingBuffer
 	requested := ""
-	w, closeLogs, err := openLogs(&config.Config{LogFile: path, Syslog: true, SyslogFacility: "LOCAL3"}, &out, nil, func(facility string) (logSink, error) {
+	w, closeLogs, err := openLogs(&config.Config{LogFile: path, Syslog: true, SyslogFacility: "LOCAL3"}, &out, nil, func(facility string) (io.WriteCloser, error) {
 		requested = facility
 		return &system, nil
 	})
@@ -74,7 +75,7 @@ func TestSyslogMayComeLater(t *testing.T) {
 					}()
 				}
 				tries, began := 0, time.Now()
-				log, err := awaitSyslog("LOCAL0", signals, func(string) (logSink, error) {
+				log, err := awaitSyslog("LOCAL0", signals, func(string) (io.WriteCloser, error) {
 					if tries++; tries < c.comes {
 						return nil, errors.New("nobody is there")
 					}

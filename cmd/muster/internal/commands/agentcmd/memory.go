@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/internal/limit/memory"
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 const (
@@ -105,10 +106,7 @@ func limitHeap(ctx context.Context, configured int64) {
 // blocking. To detect a collection, it registers itself as the cleanup of an unreachable object.
 func signalAfterGC(collected chan<- struct{}) {
 	runtime.AddCleanup(new(*struct{}), signalAfterGC, collected)
-	select {
-	case collected <- struct{}{}:
-	default:
-	}
+	loop.Wake(collected)
 }
 
 // gcPolicy chooses the collector's settings from the heap size and the allocation rate.

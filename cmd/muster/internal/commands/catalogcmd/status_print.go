@@ -62,14 +62,6 @@ func (r statusReport) table(rows [][]string) {
 	cli.PrintTable(r.out, rows, cli.TableGap)
 }
 
-// limit returns how many of n entries to print: all of them with -all, and otherwise at most usual.
-func (r statusReport) limit(n, usual int) int {
-	if r.all {
-		return n
-	}
-	return min(n, usual)
-}
-
 func (r statusReport) omitted(n int, one, many string) {
 	switch {
 	case n <= 0:
@@ -108,7 +100,7 @@ func (r statusReport) totals() {
 }
 
 func (r statusReport) causes() {
-	shown := r.Causes[:r.limit(len(r.Causes), statusCauses)]
+	shown := limited(r.Causes, statusCauses, r.all)
 	if len(shown) == 0 {
 		return
 	}
@@ -192,7 +184,7 @@ func (r statusReport) canaries() {
 
 func (r statusReport) changes() {
 	rows := [][]string{{"Changed", "Service", "Change"}}
-	for _, c := range r.Changes[:r.limit(len(r.Changes), statusChanges)] {
+	for _, c := range limited(r.Changes, statusChanges, r.all) {
 		rows = append(rows, []string{formatDuration(r.now.Sub(c.Time)) + " ago", cmp.Or(excerpt(c.Service, statusNameWidth), "-"), c.Text})
 	}
 	if len(rows) > 1 {

@@ -45,7 +45,7 @@ func (r statusReport) printVerdict(v *verdict.Result, e examination) {
 		r.tolerance(*d.Verdict.FailureTolerance)
 	}
 	r.removed(v)
-	gaps := v.NotExamined[:r.limit(len(v.NotExamined), statusGaps)]
+	gaps := limited(v.NotExamined, statusGaps, r.all)
 	for _, gap := range gaps {
 		r.line("%s", gap)
 	}
@@ -76,7 +76,7 @@ func (r statusReport) tolerance(servers int) {
 }
 
 func (r statusReport) faults(faults []verdict.Entry) {
-	shown := faults[:r.limit(len(faults), statusFaults)]
+	shown := limited(faults, statusFaults, r.all)
 	for _, c := range shown {
 		text := excerpt(c.Text, statusFaultWidth)
 		if len(c.Nodes) > 1 || (len(c.Nodes) == 1 && !strings.Contains(text, c.Nodes[0])) {

@@ -1,6 +1,7 @@
 package catalogcmd
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -20,10 +21,7 @@ func similarService(connection *cli.Connection, name string) string {
 	}
 	services, _, _ := client.Catalog().Services(connection.QueryOptions()) // ignore errors, because the suggestion is optional
 	label := serviceLabel(name)
-	meant := cli.Closest(label, slices.Sorted(maps.Keys(services)))
-	if meant == "" {
-		meant = label
-	}
+	meant := cmp.Or(cli.Closest(label, slices.Sorted(maps.Keys(services))), label)
 	if strings.EqualFold(meant, name) {
 		return ""
 	}

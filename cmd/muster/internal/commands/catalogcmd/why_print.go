@@ -127,9 +127,7 @@ func (r *whyReport) summary() string {
 	if r.id != "" {
 		what += " with ID " + cli.Printable(r.id)
 	}
-	if r.node != "" {
-		what += " on " + cli.Printable(r.node)
-	}
+	what += cli.Printable(onNode(r.node))
 	all, some := len(r.registered)+len(r.response.LocalOnly), r.response.Answering
 	text, one := "", "the only instance"
 	if r.id != "" {

@@ -2,6 +2,7 @@ package clustercmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -170,9 +171,7 @@ func (c *capture) write(name string, body io.ReadCloser) error {
 func (c *capture) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.failed == nil {
-		c.failed = cli.Cause(err)
-	}
+	c.failed = cmp.Or(c.failed, cli.Cause(err))
 	c.abort()
 }
 

@@ -160,15 +160,11 @@ func newMember(m *api.AgentMember) member {
 		tags[api.MemberTagKeySegment] = allSegments
 	case api.MemberTagValueRoleClient:
 		line.role = "client"
-		if tags[api.MemberTagKeySegment] == "" {
-			tags[api.MemberTagKeySegment] = defaultSegment
-		}
+		tags[api.MemberTagKeySegment] = cmp.Or(tags[api.MemberTagKeySegment], defaultSegment)
 	default:
 		return line
 	}
-	if tags[api.MemberTagKeyPartition] == "" {
-		tags[api.MemberTagKeyPartition] = onlyPartition
-	}
+	tags[api.MemberTagKeyPartition] = cmp.Or(tags[api.MemberTagKeyPartition], onlyPartition)
 	line.partition = tags[api.MemberTagKeyPartition]
 	line.segment = tags[api.MemberTagKeySegment]
 	return line

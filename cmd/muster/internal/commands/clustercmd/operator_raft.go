@@ -5,12 +5,14 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 func raftCommand() *cli.Command {
@@ -137,22 +139,13 @@ func formatLag(s *api.RaftServer, all []*api.RaftServer) string {
 	if s.Leader {
 		return "-"
 	}
-	for _, leader := range all {
-		if !leader.Leader {
-			continue
-		}
-		// A follower that serves a stale read does not know the indexes of other servers.
-		if leader.LastIndex == 0 {
-			break
-		}
-		switch behind := leader.LastIndex - min(s.LastIndex, leader.LastIndex); behind {
-		case 1:
-			return "1 commit"
-		default:
-			return fmt.Sprintf("%d commits", behind)
-		}
+	i := slices.IndexFunc(all, func(other *api.RaftServer) bool { return other.Leader })
+	// A follower that serves a stale read does not know the indexes of other servers.
+	if i < 0 || all[i].LastIndex == 0 {
+		return "unknown"
 	}
-	return "unknown"
+	behind := all[i].LastIndex - min(s.LastIndex, all[i].LastIndex)
+	return wording.Count(int(behind), "commit", "commits")
 }
 
 // describeVoters lists the voters for an error message.

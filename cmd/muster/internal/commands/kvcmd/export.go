@@ -2,6 +2,7 @@ package kvcmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -123,9 +124,7 @@ func (r *kvExportRunner) Run(streams cli.Streams, args []string) error {
 		err = r.export(&exportWriter{w: out, stderr: streams.Err}, prefix)
 	}
 	end()
-	if flushed := out.Flush(); err == nil {
-		err = flushed
-	}
+	err = cmp.Or(err, out.Flush())
 	switch {
 	case err != nil:
 	case streams.AsConsul:

@@ -1,6 +1,7 @@
 package kvcmd
 
 import (
+	"cmp"
 	"encoding/base64"
 	"flag"
 	"fmt"
@@ -139,17 +140,13 @@ func (r *kvGetRunner) printOne(w io.Writer, keys *cli.KVClient, key string) erro
 
 // printDetails prints all fields of an entry. The value is last because it may span lines.
 func (r *kvGetRunner) printDetails(w io.Writer, pair *api.KVPair) {
-	session := pair.Session
-	if session == "" {
-		session = "-"
-	}
 	rows := [][]string{
 		{"CreateIndex", strconv.FormatUint(pair.CreateIndex, 10)},
 		{"Flags", strconv.FormatUint(pair.Flags, 10)},
 		{"Key", pair.Key},
 		{"LockIndex", strconv.FormatUint(pair.LockIndex, 10)},
 		{"ModifyIndex", strconv.FormatUint(pair.ModifyIndex, 10)},
-		{"Session", session},
+		{"Session", cmp.Or(pair.Session, "-")},
 		{"Value", r.value(pair)},
 	}
 	width := len("CreateIndex") + cli.WideGap

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/muster-sd/muster/internal/backoff"
 	"github.com/muster-sd/muster/internal/sys/subprocess"
 )
 
@@ -74,10 +75,7 @@ func (c *child) run(ctx context.Context) (code int, err error) {
 		case <-exited:
 			code := cmd.ProcessState.ExitCode()
 			if code != 0 || len(tree.scan()) > 0 {
-				select {
-				case <-ctx.Done():
-				case <-time.After(signalDelay):
-				}
+				backoff.Sleep(ctx, signalDelay)
 			}
 			if code < 0 || ctx.Err() != nil {
 				c.terminate(tree)

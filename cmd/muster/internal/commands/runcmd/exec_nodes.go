@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // execNodes tracks the progress of a "muster exec" job on each node that has acknowledged the job.
@@ -74,10 +75,7 @@ func (r *execRunner) follow(streams cli.Streams, session *lockSession, root stri
 		case responded && status.Code < http.StatusInternalServerError:
 			return fmt.Errorf("cannot read the output of the nodes: %w", err)
 		case err != nil: // retry; an outage that lasts ends the session, and this loop
-			select {
-			case <-time.After(execRetry):
-			case <-session.ctx.Done():
-			}
+			backoff.Sleep(session.ctx, execRetry)
 		}
 		options.WaitIndex = index
 	}

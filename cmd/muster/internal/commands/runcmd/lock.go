@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/sys/subprocess"
 )
 
@@ -177,14 +178,8 @@ func (r *lockRunner) reportsFailure(streams cli.Streams, session *lockSession) b
 // child process has the old token, so the servers would reject its fenced writes. The caller must
 // stop the child process, which would otherwise keep other contenders from getting the lock.
 func awaitNewFence(ctx context.Context, keys *cli.KVClient, key string) {
-	tick := time.NewTicker(lockRenewal)
-	defer tick.Stop()
-	for fence := keys.Fence; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	fence := keys.Fence
+	for range loop.Ticks(ctx, lockRenewal) {
 		if _, err := keys.Get(key); err == nil && keys.Fence != fence && keys.Fence != "" {
 			return
 		}

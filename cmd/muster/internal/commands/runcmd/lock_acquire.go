@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // heldLock is an acquired lock or semaphore slot.
@@ -90,10 +92,7 @@ func awaitLoss(session *lockSession, key string, retries int) {
 			// Clear the index, so that the next read does not block. If that read succeeds, it then
 			// resets the count of failures at once.
 			failures, options.WaitIndex = failures+1, 0
-			select {
-			case <-session.ctx.Done():
-			case <-time.After(lockRenewal):
-			}
+			backoff.Sleep(session.ctx, lockRenewal)
 		default:
 			return
 		}

@@ -1,6 +1,7 @@
 package setupcmd
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -164,8 +165,6 @@ func (r *tlsBootstrapRunner) addServers(requests map[string]issue.Request) error
 	if len(c.Servers) == 0 {
 		return errors.New("client agents need servers to join: list them as -servers=NAME=ADDRESS")
 	}
-	if c.BootstrapExpect == 0 {
-		c.BootstrapExpect = len(c.Servers)
-	}
+	c.BootstrapExpect = cmp.Or(c.BootstrapExpect, len(c.Servers))
 	return nil
 }
