@@ -48,6 +48,12 @@ func JoinPairs(pairs map[string]string, separator string) string {
 	return strings.Join(texts, separator)
 }
 
+// IsSet reports whether a flag was given on the command line.
+func IsSet(flags *flag.FlagSet, name string) (given bool) {
+	flags.Visit(func(f *flag.Flag) { given = given || f.Name == name })
+	return given
+}
+
 // closestFlag returns the flag that parseErr is about. If that flag exists, given is true.
 // Otherwise meant is the flag with the most similar name, or nil if none is similar.
 func closestFlag(flags *flag.FlagSet, parseErr error) (meant *flag.Flag, given bool) {

@@ -5,18 +5,14 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"sync/atomic"
 	"syscall"
 )
-
-// interrupts records whether the command handles interrupts itself.
-type interrupts struct{ handled atomic.Bool }
 
 // UntilInterrupted returns a context that is canceled when the process receives SIGINT, SIGTERM or
 // one of the signals in more. It is for commands that must clean up before they exit.
 func (s Streams) UntilInterrupted(more ...os.Signal) (context.Context, context.CancelFunc) {
-	if s.interrupts != nil {
-		s.interrupts.handled.Store(true)
+	if s.handlesInterrupts != nil {
+		s.handlesInterrupts.Store(true)
 	}
 	return signal.NotifyContext(context.Background(), append(more, os.Interrupt, syscall.SIGTERM)...)
 }
@@ -34,7 +30,7 @@ func (s Streams) reportInterrupt() (end func()) {
 		select {
 		case <-done:
 		case <-received:
-			if !s.interrupts.handled.Load() {
+			if !s.handlesInterrupts.Load() {
 				fmt.Fprintln(s.Err, "Error: interrupted while waiting for the agent")
 				exitByInterrupt()
 			}

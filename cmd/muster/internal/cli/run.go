@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -21,7 +23,7 @@ const (
 // was invoked.
 func (c *Command) Run(program string, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	out := &output{Writer: stdout}
-	code := c.runRoot(Streams{In: stdin, Out: &escaper{to: out}, Err: stderr, AsConsul: calledConsul(program), program: program, interrupts: new(interrupts)}, args)
+	code := c.runRoot(Streams{In: stdin, Out: &escaper{to: out}, Err: stderr, AsConsul: calledConsul(program), program: program, handlesInterrupts: new(atomic.Bool)}, args)
 	return out.check(code, stderr)
 }
 
@@ -56,7 +58,11 @@ func (s ExitStatus) Error() string { return fmt.Sprintf("exit status %d", int(s)
 // dispatch finds the command that args name and runs it.
 func (c *Command) dispatch(streams Streams, args []string) int {
 	if c.New != nil {
-		return c.execute(streams, args)
+		code, failed := c.parseAndRun(streams, args)
+		if failed {
+			return cmp.Or(c.FailureCode, code)
+		}
+		return code
 	}
 	if len(args) > 0 && isHelp(args[0]) {
 		c.printGroup(streams.Out)
@@ -75,15 +81,6 @@ func (c *Command) dispatch(streams Streams, args []string) int {
 		return exitUnknownCommand
 	}
 	return ExitFailed
-}
-
-// execute runs one command, and returns the exit code of the process.
-func (c *Command) execute(streams Streams, args []string) int {
-	code, failed := c.parseAndRun(streams, args)
-	if failed && c.FailureCode != 0 {
-		return c.FailureCode
-	}
-	return code
 }
 
 // parseAndRun parses the flags, runs the command, and returns the exit code. failed is true if an

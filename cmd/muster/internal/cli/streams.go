@@ -5,6 +5,7 @@ import (
 	"io"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 )
 
 // Streams are the standard streams of a command. Results go to Out; errors, warnings and notices
@@ -18,9 +19,9 @@ type Streams struct {
 	AsConsul bool
 	// program is the path by which the binary was invoked.
 	program string
-	// interrupts records whether the command handles interrupts itself. It is shared by all copies
-	// of the Streams, and may be nil.
-	interrupts *interrupts
+	// handlesInterrupts records whether the command handles interrupts itself. It is shared by
+	// all copies of the Streams, and may be nil.
+	handlesInterrupts *atomic.Bool
 }
 
 // ProgramName returns "consul" or "muster", depending on how the binary was invoked.

@@ -108,12 +108,6 @@ func idsOf[T any](list func(*api.QueryOptions) ([]T, *api.QueryMeta, error), q *
 	}
 }
 
-// isSet reports whether a flag was given on the command line.
-func isSet(flags *flag.FlagSet, name string) (given bool) {
-	flags.Visit(func(f *flag.Flag) { given = given || f.Name == name })
-	return given
-}
-
 // setIf assigns value to field if set is true.
 func setIf[T any](set bool, field *T, value T) {
 	if set {

@@ -101,7 +101,7 @@ func (m *methodFields) Define(flags *flag.FlagSet) {
 // change copies into method the values of the flags that were given on the command line. If all is
 // true, it also resets the fields whose flags were omitted.
 func (m *methodFields) change(method *api.ACLAuthMethod, all bool, stdin io.Reader) error {
-	given := func(name string) bool { return all || isSet(m.flags, name) }
+	given := func(name string) bool { return all || cli.IsSet(m.flags, name) }
 	setIf(given("display-name"), &method.DisplayName, m.displayName)
 	setIf(given("description"), &method.Description, m.description)
 	setIf(given("max-token-ttl"), &method.MaxTokenTTL, m.ttl)
@@ -123,7 +123,7 @@ func (m *methodFields) change(method *api.ACLAuthMethod, all bool, stdin io.Read
 		{"kubernetes-ca-cert", "CACert", m.kubeCA},
 		{"kubernetes-service-account-jwt", "ServiceAccountJWT", m.kubeAccount},
 	} {
-		if !isSet(m.flags, f.flag) {
+		if !cli.IsSet(m.flags, f.flag) {
 			continue
 		}
 		text, err := cli.ReadText(f.value, stdin)

@@ -96,7 +96,7 @@ func (f *ruleFields) Define(flags *flag.FlagSet) {
 // change copies into rule the values of the flags that were given on the command line. If all is
 // true, it also resets the fields whose flags were omitted.
 func (f *ruleFields) change(rule *api.ACLBindingRule, all bool) error {
-	given := func(name string) bool { return all || isSet(f.flags, name) }
+	given := func(name string) bool { return all || cli.IsSet(f.flags, name) }
 	setIf(given("description"), &rule.Description, f.description)
 	setIf(given("selector"), &rule.Selector, f.selector)
 	setIf(given("bind-type"), &rule.BindType, api.BindingRuleBindType(f.kind))

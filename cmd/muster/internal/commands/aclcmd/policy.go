@@ -156,7 +156,7 @@ func (r *updatePolicyRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	given := func(name string) bool { return r.noMerge || isSet(r.flags, name) }
+	given := func(name string) bool { return r.noMerge || cli.IsSet(r.flags, name) }
 	setIf(r.one.name != "", &policy.Name, r.one.name)
 	setIf(given("description"), &policy.Description, r.fields.description)
 	setIf(given("rules"), &policy.Rules, string(rules))

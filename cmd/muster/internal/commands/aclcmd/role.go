@@ -146,7 +146,7 @@ func (r *updateRoleRunner) Run(streams cli.Streams, client *api.Client, _ []stri
 	}
 	setRoleGrants(role, given)
 	setIf(r.one.name != "", &role.Name, r.one.name)
-	setIf(r.noMerge || isSet(r.flags, "description"), &role.Description, r.description)
+	setIf(r.noMerge || cli.IsSet(r.flags, "description"), &role.Description, r.description)
 	id := role.ID
 	streams.Caution(lockoutWarning(client, role, false))
 	if role, _, err = client.ACL().RoleUpdate(role, nil); err != nil {

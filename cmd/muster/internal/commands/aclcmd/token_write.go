@@ -140,7 +140,7 @@ func (r *updateTokenRunner) Run(streams cli.Streams, client *api.Client, _ []str
 	changed.change(given)
 	changed.add(added)
 	setTokenGrants(token, changed)
-	setIf(isSet(r.flags, "description"), &token.Description, r.description)
+	setIf(cli.IsSet(r.flags, "description"), &token.Description, r.description)
 	streams.Caution(lockoutWarning(client, token, false))
 	if token, _, err = client.ACL().TokenUpdate(token, nil); err != nil {
 		return fmt.Errorf("cannot update the token %s: %w", accessor, err)

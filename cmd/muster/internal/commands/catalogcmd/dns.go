@@ -86,7 +86,9 @@ func (r *dnsRunner) Run(streams cli.Streams, args []string) error {
 	if len(args) > 1 {
 		query.Set("type", args[1])
 	}
-	response, err := r.fetch(args[0], query)
+	// The client library does not support this endpoint.
+	response := new(dnsResponse)
+	err := r.connection.GetJSON("/v1/agent/why/dns/"+url.PathEscape(args[0]), query, response)
 	if err != nil {
 		return fmt.Errorf("cannot explain the DNS answer for %q: %w", args[0], err)
 	}
@@ -114,13 +116,6 @@ func (r *dnsRunner) suggestion(a *dnsResponse) string {
 		}
 	}
 	return a.Suggestion
-}
-
-// fetch requests the agent's explanation of a DNS name. It sends the request itself, because the
-// client library does not support this endpoint.
-func (r *dnsRunner) fetch(name string, query url.Values) (*dnsResponse, error) {
-	response := new(dnsResponse)
-	return response, r.connection.GetJSON("/v1/agent/why/dns/"+url.PathEscape(name), query, response)
 }
 
 // print writes the summary, records, excluded instances, TTL and truncation.

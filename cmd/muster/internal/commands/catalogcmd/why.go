@@ -149,7 +149,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 		printUnsynced(streams.Err, report.unsynced, report.age, r.all)
 	default:
 		report.now, report.changes = r.now(), r.changes
-		r.flags.Visit(func(f *flag.Flag) { report.changesGiven = report.changesGiven || f.Name == "changes" })
+		report.changesGiven = cli.IsSet(r.flags, "changes")
 		err = report.print(streams.Out)
 		warnOfShares(streams, agent, response)
 		r.noteContainerFaults(streams.Err, examined(), response.Instances)

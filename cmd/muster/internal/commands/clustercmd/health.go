@@ -57,8 +57,10 @@ func (r *healthRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), r.timeout)
 	defer cancel()
-	if err := r.ping(ctx, client); err != nil {
-		return err
+	// The agent can answer this request by itself, without contacting a server.
+	var version map[string]any
+	if _, err := client.Raw().Query("/v1/agent/version", &version, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
+		return r.unhealthy(err)
 	}
 	// Without -leader, the command serves as a liveness probe, which must not wait long for the
 	// servers. Shorten the timeout for reading the leader's address.
@@ -97,16 +99,6 @@ func (p printWarnings) RoundTrip(request *http.Request) (*http.Response, error) 
 		}
 	}
 	return response, err
-}
-
-// ping sends a request that the agent can answer by itself, without contacting a server.
-func (r *healthRunner) ping(ctx context.Context, client *api.Client) error {
-	var version map[string]any
-	_, err := client.Raw().Query("/v1/agent/version", &version, (&api.QueryOptions{}).WithContext(ctx))
-	if err != nil {
-		return r.unhealthy(err)
-	}
-	return nil
 }
 
 // unhealthy returns the command's error for a probe request that failed with err.

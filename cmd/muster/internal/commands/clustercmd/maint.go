@@ -68,25 +68,20 @@ func (r *maintRunner) Run(streams cli.Streams, _ []string) error {
 
 func (r *maintRunner) change(w io.Writer, client *api.Client) error {
 	agent, state := client.Agent(), "disabled"
+	changeNode, changeService := agent.DisableNodeMaintenance, agent.DisableServiceMaintenance
 	if r.enable {
 		state = "enabled"
+		changeNode = func() error { return agent.EnableNodeMaintenance(r.reason) }
+		changeService = func(id string) error { return agent.EnableServiceMaintenance(id, r.reason) }
 	}
 	if r.service == "" {
-		change := agent.DisableNodeMaintenance
-		if r.enable {
-			change = func() error { return agent.EnableNodeMaintenance(r.reason) }
-		}
-		if err := change(); err != nil {
+		if err := changeNode(); err != nil {
 			return fmt.Errorf("cannot change maintenance mode for the node: %w", err)
 		}
 		fmt.Fprintf(w, "Node maintenance is now %s\n", state)
 		return nil
 	}
-	change := agent.DisableServiceMaintenance
-	if r.enable {
-		change = func(id string) error { return agent.EnableServiceMaintenance(id, r.reason) }
-	}
-	if err := change(r.service); err != nil {
+	if err := changeService(r.service); err != nil {
 		return fmt.Errorf("cannot change maintenance mode for the service %q: %w", r.service, cli.WithInstanceAdvice(err, client, r.service))
 	}
 	fmt.Fprintf(w, "Service maintenance is now %s for %q\n", state, r.service)

@@ -71,21 +71,14 @@ func (r *getAutopilotRunner) Run(streams cli.Streams, client *api.Client, _ []st
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, config)
 	}
-	for _, line := range []struct {
-		name  string
-		value any
-	}{
-		{"CleanupDeadServers", config.CleanupDeadServers},
-		{"LastContactThreshold", config.LastContactThreshold},
-		{"MaxTrailingLogs", config.MaxTrailingLogs},
-		{"MinQuorum", config.MinQuorum},
-		{"ServerStabilizationTime", config.ServerStabilizationTime},
-		{"RedundancyZoneTag", fmt.Sprintf("%q", config.RedundancyZoneTag)},
-		{"DisableUpgradeMigration", config.DisableUpgradeMigration},
-		{"UpgradeVersionTag", fmt.Sprintf("%q", config.UpgradeVersionTag)},
-	} {
-		fmt.Fprintf(streams.Out, "%s = %v\n", line.name, line.value)
-	}
+	fmt.Fprintf(streams.Out, "CleanupDeadServers = %v\n", config.CleanupDeadServers)
+	fmt.Fprintf(streams.Out, "LastContactThreshold = %v\n", config.LastContactThreshold)
+	fmt.Fprintf(streams.Out, "MaxTrailingLogs = %v\n", config.MaxTrailingLogs)
+	fmt.Fprintf(streams.Out, "MinQuorum = %v\n", config.MinQuorum)
+	fmt.Fprintf(streams.Out, "ServerStabilizationTime = %v\n", config.ServerStabilizationTime)
+	fmt.Fprintf(streams.Out, "RedundancyZoneTag = %q\n", config.RedundancyZoneTag)
+	fmt.Fprintf(streams.Out, "DisableUpgradeMigration = %v\n", config.DisableUpgradeMigration)
+	fmt.Fprintf(streams.Out, "UpgradeVersionTag = %q\n", config.UpgradeVersionTag)
 	return nil
 }
 
@@ -142,9 +135,7 @@ func (r *setAutopilotRunner) Run(streams cli.Streams, _ []string) error {
 // quorumWarning returns a warning if -min-quorum exceeds the number of voters. That is allowed
 // because servers may be added later.
 func (r *setAutopilotRunner) quorumWarning(client *api.Client, least uint) string {
-	given := false
-	r.flags.Visit(func(f *flag.Flag) { given = given || f.Name == "min-quorum" })
-	if !given || least <= 1 {
+	if !cli.IsSet(r.flags, "min-quorum") || least <= 1 {
 		return ""
 	}
 	now, err := client.Operator().RaftGetConfiguration(&api.QueryOptions{AllowStale: true})

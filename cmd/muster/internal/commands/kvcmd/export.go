@@ -72,31 +72,24 @@ type kvExportRunner struct {
 }
 
 func (r *kvExportRunner) Define(flags *flag.FlagSet) {
-	flags.Func("snapshot", "Read the keys from this snapshot `file`, or from standard input for -.", func(path string) error {
-		r.snapshot = path
-		// An empty name may come from an unset shell variable. Accepting it would export the
-		// agent's current keys instead of a snapshot's.
-		if path == "" {
-			return errors.New("the file name must not be empty")
-		}
-		return nil
-	})
-	flags.Func("dir", "Write each key as a file into this `directory`.", func(path string) error {
-		r.dir = path
-		if path == "" {
-			return errors.New("the directory name must not be empty")
-		}
-		return nil
-	})
-	flags.Func("at", "Export the keys as they were at this `version`: an index, or a time such as 2026-01-31T12:00:00Z.", func(version string) error {
-		r.at = version
-		if version == "" {
-			return errors.New("the version must not be empty")
-		}
-		return nil
-	})
+	flags.Func("snapshot", "Read the keys from this snapshot `file`, or from standard input for -.", nonEmpty(&r.snapshot, "the file name"))
+	flags.Func("dir", "Write each key as a file into this `directory`.", nonEmpty(&r.dir, "the directory name"))
+	flags.Func("at", "Export the keys as they were at this `version`: an index, or a time such as 2026-01-31T12:00:00Z.", nonEmpty(&r.at, "the version"))
 	r.excluded.define(flags)
 	r.connection.DefineServer(flags)
+}
+
+// nonEmpty returns a flag parser that stores the value in to, and rejects an empty value, which may
+// come from an unset shell variable. An empty -snapshot, for example, would export the agent's
+// current keys instead of a snapshot's. what names the value in the error.
+func nonEmpty(to *string, what string) func(string) error {
+	return func(text string) error {
+		if text == "" {
+			return errors.New(what + " must not be empty")
+		}
+		*to = text
+		return nil
+	}
 }
 
 func (r *kvExportRunner) Run(streams cli.Streams, args []string) error {

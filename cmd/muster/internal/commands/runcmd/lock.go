@@ -163,13 +163,10 @@ func (r *lockRunner) runChild(streams cli.Streams, session *lockSession, held *h
 // with two exceptions. Scripts for Consul expect 0, and a service manager would report a failure
 // whenever it has stopped this process.
 func (r *lockRunner) reportsFailure(streams cli.Streams, session *lockSession) bool {
-	reports := !streams.AsConsul && session.user.Err() == nil
-	r.flags.Visit(func(f *flag.Flag) {
-		if f.Name == "child-exit-code" {
-			reports = r.childExitCode
-		}
-	})
-	return reports
+	if cli.IsSet(r.flags, "child-exit-code") {
+		return r.childExitCode
+	}
+	return !streams.AsConsul && session.user.Err() == nil
 }
 
 // awaitNewFence polls the lock's key until the key's fencing token changes, or ctx is canceled.
