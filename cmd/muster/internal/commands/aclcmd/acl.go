@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/consul/api"
@@ -81,12 +82,7 @@ func expandID(what, given string, list func() ([]string, error)) (string, error)
 	if err != nil {
 		return "", fmt.Errorf("cannot look up the %s ID prefix %q: %w", what, given, err)
 	}
-	var found []string
-	for _, id := range ids {
-		if strings.HasPrefix(id, strings.ToLower(given)) {
-			found = append(found, id)
-		}
-	}
+	found := slices.DeleteFunc(ids, func(id string) bool { return !strings.HasPrefix(id, strings.ToLower(given)) })
 	switch len(found) {
 	case 0:
 		return "", fmt.Errorf("no %s has the ID prefix %q", what, given)

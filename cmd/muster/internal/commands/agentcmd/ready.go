@@ -6,10 +6,10 @@ import (
 	"io"
 	"net"
 	"strings"
-	"time"
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // announceReady waits until settled is closed, and then prints the addresses of an agent in
@@ -23,9 +23,7 @@ func announceReady(ctx context.Context, w io.Writer, settled <-chan struct{}, cf
 		return
 	case <-settled:
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(readyPause):
+	if backoff.Sleep(ctx, readyPause) {
 		_, _ = io.WriteString(w, readyText(cfg, program)) // in one write, so that no log message splits it
 	}
 }

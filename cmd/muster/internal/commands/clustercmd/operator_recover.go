@@ -243,11 +243,7 @@ func newRecovery(servers []*storedServer, id string) (*recovery, error) {
 	if p.chosen == nil {
 		return p, fmt.Errorf("cannot recover from server %q: no readable log has this node ID", id)
 	}
-	for _, s := range servers {
-		if s != p.chosen {
-			p.others = append(p.others, s)
-		}
-	}
+	p.others = slices.DeleteFunc(slices.Clone(servers), func(s *storedServer) bool { return s == p.chosen })
 	for _, id := range p.voters {
 		if !slices.ContainsFunc(servers, func(s *storedServer) bool { return s.id == id && s.usable() }) {
 			p.missing = append(p.missing, id)

@@ -7,7 +7,8 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"time"
+
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // cluster starts and stops the demo's agents and sample service instances.
@@ -97,10 +98,8 @@ func (c *cluster) await(ctx context.Context, test func(context.Context) error) e
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("the cluster is not ready after %s: %w", startTimeout, err)
-		case <-time.After(pollInterval):
 		}
 	}
 }
