@@ -42,7 +42,6 @@ type debugRunner struct {
 	output     string
 	archive    bool
 	targets    cli.ListFlag
-	since      time.Duration
 }
 
 func (r *debugRunner) Define(flags *flag.FlagSet) {
@@ -52,7 +51,7 @@ func (r *debugRunner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.output, "output", "", "The output `path`, without an extension. Default: a timestamped name in the current directory.")
 	flags.BoolVar(&r.archive, "archive", true, "Create a .tar.gz archive. With -archive=false, create a directory.")
 	flags.Var(&r.targets, "capture", "Capture only this `target`: "+strings.Join(debugTargets(), ", ")+". May be repeated.")
-	flags.DurationVar(&r.since, "since", 0, "Accepted for Consul compatibility and ignored. Only new log messages are captured.")
+	flags.Duration("since", 0, "Accepted for Consul compatibility and ignored. Only new log messages are captured.")
 }
 
 func (r *debugRunner) Run(streams cli.Streams, _ []string) error {

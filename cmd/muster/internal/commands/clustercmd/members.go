@@ -43,7 +43,6 @@ type membersRunner struct {
 	wan        bool
 	filter     string
 	status     string
-	ignored    string
 	format     cli.Format
 }
 
@@ -53,7 +52,7 @@ func (r *membersRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.wan, "wan", false, "List servers with their WAN addresses. The list is empty on client agents.")
 	flags.StringVar(&r.filter, "filter", "", "A filter `expression`. Status is numeric: 1 alive, 2 leaving, 3 left, 4 failed.")
 	flags.StringVar(&r.status, "status", ".*", "List only members whose status matches this `regexp`.")
-	flags.StringVar(&r.ignored, "segment", "", "A network segment `name`. Accepted for Consul compatibility and ignored.")
+	flags.String("segment", "", "A network segment `name`. Accepted for Consul compatibility and ignored.")
 	r.format.Define(flags)
 }
 
