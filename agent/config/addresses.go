@@ -291,11 +291,7 @@ func names(ips []netip.Addr) string {
 	if len(ips) == 0 {
 		return "none"
 	}
-	var text []string
-	for _, ip := range ips {
-		text = append(text, ip.String())
-	}
-	return strings.Join(text, ", ")
+	return strings.Join(convertList(ips, netip.Addr.String), ", ")
 }
 
 // listener describes an address on which the agent will listen for one protocol.

@@ -233,10 +233,7 @@ func compareWatches(old, new []watch.Definition) string {
 
 // firstNames joins the first [MaxShown] names with commas, and says how many more there are.
 func firstNames(all []string) string {
-	var shown []string
-	for _, name := range all[:min(len(all), MaxShown)] {
-		shown = append(shown, shorten(name))
-	}
+	shown := convertList(all[:min(len(all), MaxShown)], shorten)
 	return wording.ListOf(shown, len(all), MaxShown)
 }
 

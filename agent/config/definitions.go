@@ -372,10 +372,7 @@ func (s record) meshWarnings(errs *problems) []string {
 	for _, path := range slices.Sorted(maps.Keys(s.values)) {
 		v, key := s.values[path], table.paths[path].key
 		if key.Support == Mesh && !v.inert(key) {
-			note := key.Note
-			if note == "" {
-				note = "the service mesh is not supported"
-			}
+			note := cmp.Or(key.Note, "the service mesh is not supported")
 			texts = append(texts, errs.classify(incident.ConfigIgnored, fmt.Sprintf("%v: %s has no effect: %s", v.pos, v.written, note)))
 		}
 	}

@@ -57,9 +57,7 @@ func (r *resolver) logFiles() {
 	}
 	folder := os.IsPathSeparator(path[len(path)-1])
 	// Make the path absolute, because the agent's working directory may change after startup.
-	if absolute, err := filepath.Abs(path); err == nil {
-		path = absolute
-	}
+	path = absolutePath(path)
 	if folder {
 		path = filepath.Join(path, logFileName)
 	}
@@ -83,9 +81,7 @@ func (r *resolver) auditFile() {
 		}
 		return
 	}
-	if absolute, err := filepath.Abs(path); err == nil {
-		path = absolute
-	}
+	path = absolutePath(path)
 	c.AuditFile = path
 	if kind := kindOf(filepath.Dir(path)); kind == noFile || kind == otherFile {
 		r.fail("audit_file", " requires the directory %s, which does not exist", filepath.Dir(path))

@@ -1,11 +1,10 @@
 package config
 
+import "cmp"
+
 func (r *resolver) raft() {
 	c := r.out
-	c.RaftMultiplier = r.number("performance.raft_multiplier")
-	if c.RaftMultiplier == 0 {
-		c.RaftMultiplier = defaultMultiplier
-	}
+	c.RaftMultiplier = cmp.Or(r.number("performance.raft_multiplier"), defaultMultiplier)
 	c.RaftSnapshotThreshold = r.number("raft_snapshot_threshold")
 	c.RaftSnapshotInterval = r.duration("raft_snapshot_interval")
 	c.RaftTrailingLogs = r.number("raft_trailing_logs")

@@ -6,7 +6,6 @@ import (
 	"math"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -102,11 +101,7 @@ func (r *resolver) pairs(path string) map[string]string {
 // value returns the value of a key, or the zero value if the key is unset and has no default. It
 // panics if path is not in the key table.
 func value[V any](r *resolver, path string) V {
-	if table.paths[path] == nil {
-		panic("no such key: " + path)
-	}
-	v, _ := r.in[path].value.(V)
-	return v
+	return get[V](record{values: r.in}, path)
 }
 
 // fail records an error about a key, at the source position where the key was set. The message
@@ -305,9 +300,7 @@ func (r *resolver) dataDir() {
 	}
 	r.rejectTilde(dir)
 	// Make the path absolute, because the agent's working directory may change after startup.
-	if absolute, err := filepath.Abs(dir); err == nil {
-		dir = absolute
-	}
+	dir = absolutePath(dir)
 	r.out.DataDir = dir
 	if kindOf(dir) == otherFile {
 		r.fail("data_dir", ": %s is not a directory", dir)
@@ -410,12 +403,9 @@ func (r *resolver) checks() {
 	c.SessionTTLMin = r.positive("session_ttl_min")
 	c.DiscardCheckOutput = r.boolean("discard_check_output")
 	c.EnableScriptChecks = r.boolean("enable_script_checks")
-	c.EnableLocalScripts = c.EnableScriptChecks
+	c.EnableLocalScripts = c.EnableScriptChecks || r.boolean("enable_local_script_checks")
 	c.DockerServices = r.boolean("docker_services")
 	c.RemoteExec = !r.boolean("disable_remote_exec")
-	if r.isUserSet("enable_local_script_checks") {
-		c.EnableLocalScripts = r.boolean("enable_local_script_checks") || c.EnableScriptChecks
-	}
 }
 
 // sockets resolves the owner and the file mode of Unix sockets, and validates the mode.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -124,10 +125,7 @@ func isHelperFile(name string) bool {
 }
 
 func (r *reader) file(path string) {
-	format := r.format
-	if format == "" {
-		format = formatOf(path)
-	}
+	format := cmp.Or(r.format, formatOf(path))
 	switch {
 	case format == "":
 		r.errs.append(fmt.Errorf("%s: the file extension must be .hcl or .json unless -config-format is set", path))

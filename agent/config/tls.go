@@ -153,10 +153,7 @@ func (r *resolver) file(key string) string {
 		r.note(key, " = %q resolves to the file in the working directory, not the different file next to %s: use an absolute path", shorten(name), source)
 	}
 	// Make the path absolute, because the agent's working directory may change after startup.
-	if whole, err := filepath.Abs(name); err == nil {
-		name = whole
-	}
-	return name
+	return absolutePath(name)
 }
 
 // differ reports whether both files are readable and their contents differ.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/muster-sd/muster/internal/autojoin"
@@ -121,11 +122,7 @@ func (n *node) plain() any {
 	case syntax.String:
 		return n.text
 	case syntax.List:
-		list := make([]any, len(n.list))
-		for i, e := range n.list {
-			list[i] = e.plain()
-		}
-		return list
+		return convertList(n.list, (*node).plain)
 	case syntax.Object:
 		object := make(map[string]any, len(n.members))
 		for _, g := range n.each(asWritten) {
@@ -160,17 +157,9 @@ func (n *node) inert() bool {
 	case syntax.String:
 		return n.text == ""
 	case syntax.List:
-		for _, e := range n.list {
-			if !e.inert() {
-				return false
-			}
-		}
+		return !slices.ContainsFunc(n.list, func(e *node) bool { return !e.inert() })
 	case syntax.Object:
-		for _, m := range n.members {
-			if !m.value.inert() {
-				return false
-			}
-		}
+		return !slices.ContainsFunc(n.members, func(m member) bool { return !m.value.inert() })
 	}
 	return true
 }

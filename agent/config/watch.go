@@ -6,7 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
+
+	"github.com/muster-sd/muster/internal/loop"
 )
 
 // Watch polls the configuration files of s, and calls changed after a file was modified, added or
@@ -17,16 +18,9 @@ import (
 // symlink target, not by content. Watch polls because that works the same on every operating system
 // and file system.
 func Watch(ctx context.Context, s Sources, changed func()) {
-	ticker := time.NewTicker(WatchInterval)
-	defer ticker.Stop()
 	known := fingerprint(s)
 	last := known
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range loop.Ticks(ctx, WatchInterval) {
 		now := fingerprint(s)
 		if now == last && now != known {
 			known = now
