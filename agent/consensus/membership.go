@@ -99,3 +99,13 @@ func (n *Node) waitForChange(changed <-chan error) error {
 		}
 	}
 }
+
+// Voters returns the IDs of the voters among peers, in the same order.
+func Voters(peers []Peer) (ids []string) {
+	for _, p := range peers {
+		if p.Voter {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
+}

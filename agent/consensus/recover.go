@@ -153,10 +153,5 @@ func (s *stores) applyPeersFile(cfg Config, config *raft.Config) error {
 }
 
 func isAmong(peers []Peer, id string) bool {
-	for _, peer := range peers {
-		if peer.ID == id {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(peers, func(peer Peer) bool { return peer.ID == id })
 }

@@ -249,14 +249,7 @@ func (b *Bootstrapper) Serve(_ context.Context, _ *rpc.QueryRequest, body []byte
 type raft struct{ *consensus.Node }
 
 // Voters returns the IDs of the voters in the Raft configuration.
-func (r raft) Voters() (ids []string) {
-	for _, p := range r.Peers() {
-		if p.Voter {
-			ids = append(ids, p.ID)
-		}
-	}
-	return ids
-}
+func (r raft) Voters() []string { return consensus.Voters(r.Peers()) }
 
 // LastIndex returns the index of the last entry in the Raft log.
 func (r raft) LastIndex() uint64 { return r.Stats().LastLogIndex }

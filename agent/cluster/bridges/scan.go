@@ -140,12 +140,10 @@ func (s *scan) keepHolders(first map[string]string, rivals map[string]map[string
 // collision returns an error if the instance cannot be published, because its catalog name is
 // assigned to another source.
 func (s *scan) collision(in *instance) error {
-	switch winner := s.sources[in.service.Name]; {
-	case in.source == winner:
-		return nil
-	default:
+	if winner := s.sources[in.service.Name]; in.source != winner {
 		return fmt.Errorf("the service %q collides with %q: both become %q", in.source, winner, in.service.Name)
 	}
+	return nil
 }
 
 // dropCollisions skips the entries whose name is assigned to another source.

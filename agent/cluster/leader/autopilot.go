@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -29,7 +30,6 @@ type ServerHealth struct {
 	Reason string
 	// StableSince is when Healthy last changed.
 	StableSince time.Time
-	Meta        map[string]string
 }
 
 // Report is Autopilot's assessment of all servers.
@@ -160,7 +160,7 @@ func (d *Deps) buildReport(ctx context.Context, servers []consensus.Peer, stats 
 	voters, healthy := 0, 0
 	for _, s := range servers {
 		m := members[s.ID]
-		h := ServerHealth{ID: s.ID, Name: m.Name, Address: d.Pool.ServerAddress(s.ID), Status: m.Status, Voter: s.Voter, Leader: s.ID == self, Meta: map[string]string{}}
+		h := ServerHealth{ID: s.ID, Name: m.Name, Address: d.Pool.ServerAddress(s.ID), Status: m.Status, Voter: s.Voter, Leader: s.ID == self}
 		h.Version = versionOf(&m)
 		h.Stats, h.Responded = stats[s.ID]
 		h.Reason = whyUnhealthy(&h, mine, config, stuck[s.ID])
@@ -227,11 +227,9 @@ func (p *Autopilot) since(id string, healthy bool, now time.Time) time.Time {
 func (p *Autopilot) keepOnly(servers []consensus.Peer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for id := range p.stable {
-		if !slices.ContainsFunc(servers, func(s consensus.Peer) bool { return s.ID == id }) {
-			delete(p.stable, id)
-		}
-	}
+	maps.DeleteFunc(p.stable, func(id string, _ stability) bool {
+		return !slices.ContainsFunc(servers, func(s consensus.Peer) bool { return s.ID == id })
+	})
 }
 
 // promoteStable promotes the non-voters that have been healthy for the stabilization time, and

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
@@ -39,14 +40,7 @@ func (d *Deps) cleanUp(ctx context.Context, report *Report, inDispute func() boo
 	}
 }
 
-func (d *Deps) countVoters() (voters int) {
-	for _, s := range d.Raft.Peers() {
-		if s.Voter {
-			voters++
-		}
-	}
-	return voters
-}
+func (d *Deps) countVoters() int { return len(consensus.Voters(d.Raft.Peers())) }
 
 // leastVoters returns the number of voters that cleanUp must keep. It is the largest of minVoters,
 // MinQuorum and the bootstrap_expect of each running server. All servers are considered, because a

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/kv"
@@ -55,14 +56,12 @@ func (d *Deps) checkClock(ctx context.Context) error {
 // voters. If at is ahead of only the leader's clock, then that clock is wrong, and a reset would
 // make TTL znodes expire early.
 func (d *Deps) aheadOfQuorum(ctx context.Context, at time.Time) bool {
-	stats, voters, behind := d.collectStats(ctx), 0, 0
-	for _, s := range d.Raft.Peers() {
-		if !s.Voter {
-			continue
-		}
-		if voters++; stats[s.ID].Now != 0 && at.Sub(time.UnixMilli(stats[s.ID].Now)) > maxClockLead {
+	stats := d.collectStats(ctx)
+	voters, behind := consensus.Voters(d.Raft.Peers()), 0
+	for _, id := range voters {
+		if now := stats[id].Now; now != 0 && at.Sub(time.UnixMilli(now)) > maxClockLead {
 			behind++
 		}
 	}
-	return behind > voters/2
+	return behind > len(voters)/2
 }

@@ -45,19 +45,16 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 			d.Logger.Warn(trouble, "error", err)
 			wait = min(wait, retryInterval)
 		}
-		timer := time.NewTimer(wait)
+		due := time.After(wait)
 		// Pause in proportion to the pool's size. A large pool changes constantly, and each step
 		// visits every member, so the steps would otherwise run back to back.
 		backoff.Sleep(ctx, time.Duration(len(d.Pool.Members())/reconcileChunk)*pausePerChunk)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return
 		case <-changed:
-			timer.Stop()
 		case <-replaced:
-			timer.Stop()
-		case <-timer.C:
+		case <-due:
 		}
 	}
 }
@@ -298,23 +295,16 @@ func (d *Deps) isRegistered(r *health.Register) bool {
 		return false
 	}
 	if r.Service != nil {
-		want, found := *r.Service, false
+		want := *r.Service
 		want.Node = detail.Node.Name
-		for _, s := range detail.Services {
-			found = found || s.Equal(&want)
-		}
-		if !found {
+		if !slices.ContainsFunc(detail.Services, func(s *catalog.Service) bool { return s.Equal(&want) }) {
 			return false
 		}
 	}
 	has, _ := view.Health.NodeChecks(&health.NodeChecks{Node: r.Node.Name}, nil)
 	for _, want := range r.Checks {
 		want.Node = detail.Node.Name
-		found := false
-		for _, c := range has {
-			found = found || c.Equal(&want)
-		}
-		if !found {
+		if !slices.ContainsFunc(has, func(c *health.Check) bool { return c.Equal(&want) }) {
 			return false
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/gossip/wan"
 	"github.com/muster-sd/muster/internal/autojoin"
@@ -99,17 +100,13 @@ func (j *Joiner) lostServers() bool {
 
 // seesQuorum reports whether a majority of the Raft voters are alive in the gossip pool.
 func (m *Members) seesQuorum() bool {
-	voters, live := 0, 0
-	for _, p := range m.Peers() {
-		if !p.Voter {
-			continue
-		}
-		voters++
-		if server, _ := m.Server(p.ID); server.Status == gossip.Alive {
+	voters, live := consensus.Voters(m.Peers()), 0
+	for _, id := range voters {
+		if server, _ := m.Server(id); server.Status == gossip.Alive {
 			live++
 		}
 	}
-	return live > voters/2
+	return live > len(voters)/2
 }
 
 var errNothingToJoin = incident.Unresolved.Mark(errors.New("no retry_join entry resolves to an address"))

@@ -184,12 +184,10 @@ func (k *Keepalive) holdCall(ctx context.Context, id string) {
 // open when the call ends. The check therefore starts after a short delay, and is repeated once.
 func (k *Keepalive) connectionLost(id string) {
 	for _, pause := range []time.Duration{lostPause, lostAgain} {
-		timer := time.NewTimer(pause)
 		select {
 		case <-k.Closing:
-			timer.Stop()
 			return
-		case <-timer.C:
+		case <-time.After(pause):
 			k.Members.Probe(id)
 		}
 	}

@@ -114,8 +114,7 @@ func (d *Departure) Prepare(ctx context.Context) error {
 		if _, successors := d.awaitedWithout(unavailable); len(successors) == 0 {
 			return nil
 		}
-		hasTime := backoff.Sleep(waiting, leavePollInterval)
-		if !hasTime {
+		if !backoff.Sleep(waiting, leavePollInterval) {
 			break
 		}
 	}

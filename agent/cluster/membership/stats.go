@@ -200,12 +200,8 @@ func (i *Inspector) own() ServerStats {
 	if nonce, fresh := i.Node.Uninitialized(); fresh {
 		out.Uninitialized = nonce
 	}
-	for _, p := range i.Node.Peers() {
-		out.Peers++
-		if p.Voter {
-			out.Voters = append(out.Voters, p.ID)
-		}
-	}
+	peers := i.Node.Peers()
+	out.Peers, out.Voters = len(peers), consensus.Voters(peers)
 	if id, ok := i.Node.Leader(); ok {
 		out.Leader = id
 	}

@@ -3,9 +3,11 @@ package operator
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/agent/cluster/leader"
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/internal/loop"
 )
 
@@ -34,13 +36,8 @@ func (s *Server) WatchDisk(ctx context.Context) error {
 }
 
 // otherVoters returns the IDs of all voters except this server.
-func (s *Server) otherVoters() (ids []string) {
-	for _, p := range s.Replica.Node.Peers() {
-		if p.Voter && p.ID != s.Replica.ID {
-			ids = append(ids, p.ID)
-		}
-	}
-	return ids
+func (s *Server) otherVoters() []string {
+	return slices.DeleteFunc(consensus.Voters(s.Replica.Node.Peers()), func(id string) bool { return id == s.Replica.ID })
 }
 
 // every calls do immediately and then once per interval, until ctx is done.

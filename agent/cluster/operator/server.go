@@ -129,27 +129,19 @@ func (s *Server) removePeer(ctx context.Context, op operation) error {
 			}
 		}
 	}
-	for _, p := range s.Replica.Node.Peers() {
-		if p.ID == id {
-			return replica.Error(s.Removals.Remove(ctx, id))
-		}
+	if slices.ContainsFunc(s.Replica.Node.Peers(), func(p consensus.Peer) bool { return p.ID == id }) {
+		return replica.Error(s.Removals.Remove(ctx, id))
 	}
 	return &mvcc.Error{Code: mvcc.Unknown, Text: what + " was not found in the Raft configuration"}
 }
 
 // transfer validates and executes a leadership transfer request.
 func (s *Server) transfer(ctx context.Context, id string) error {
-	voters, known := 0, id == ""
-	for _, p := range s.Replica.Node.Peers() {
-		if p.Voter {
-			voters++
-			known = known || p.ID == id
-		}
-	}
+	voters := consensus.Voters(s.Replica.Node.Peers())
 	switch {
-	case !known:
+	case id != "" && !slices.Contains(voters, id):
 		return &mvcc.Error{Code: mvcc.Unknown, Text: "Could not find address for server id " + id}
-	case voters < 2:
+	case len(voters) < 2:
 		return &mvcc.Error{Code: mvcc.Unknown, Text: "cannot find peer"}
 	}
 	return replica.Error(s.transferLeadership(ctx, id))

@@ -105,14 +105,7 @@ func (m *Monitor) hasLeader() bool {
 }
 
 // voters returns the node IDs of the voters in this server's Raft configuration.
-func (m *Monitor) voters() (ids []string) {
-	for _, peer := range m.Raft.Peers() {
-		if peer.Voter {
-			ids = append(ids, peer.ID)
-		}
-	}
-	return ids
-}
+func (m *Monitor) voters() []string { return consensus.Voters(m.Raft.Peers()) }
 
 func (m *Monitor) store(list Outages, led time.Time) {
 	if err := m.Dir.storeOutages(list, led); err != nil {
