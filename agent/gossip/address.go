@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -11,10 +12,7 @@ import (
 // missing address or port from the bound socket. If the result is a wildcard address, it uses
 // [privateAddr].
 func advertised(cfg Config, bound netip.AddrPort) (netip.AddrPort, error) {
-	addr, port := cfg.Self.Addr.Unmap(), cfg.Self.Port
-	if port == 0 {
-		port = bound.Port()
-	}
+	addr, port := cfg.Self.Addr.Unmap(), cmp.Or(cfg.Self.Port, bound.Port())
 	if !addr.IsValid() {
 		addr = bound.Addr().Unmap()
 	}
@@ -47,9 +45,7 @@ func privateAddr() (netip.Addr, error) {
 		if addr.IsPrivate() && addr.Is4() {
 			return addr, nil
 		}
-		if !other.IsValid() {
-			other = addr
-		}
+		other = cmp.Or(other, addr)
 	}
 	if !other.IsValid() {
 		return netip.Addr{}, errors.New("cannot find a local address to advertise: set advertise_addr")

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"net/netip"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -42,12 +43,7 @@ func (m members) anyoneAt(at netip.AddrPort) bool {
 // hasNewerName reports whether the node with the given ID is known under a different name, and that
 // record is alive or has changed its status after the time at.
 func (t *table) hasNewerName(id, name string, at time.Time) bool {
-	for _, r := range t.byID[id] {
-		if r.name != name && (r.listedAlive || r.since.After(at)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(t.byID[id], func(r *record) bool { return r.name != name && (r.listedAlive || r.since.After(at)) })
 }
 
 // freeName returns an unused name of the form "name-2", to suggest in an error message.

@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"context"
-	"crypto/aes"
 	"crypto/cipher"
 	"crypto/sha256"
 	"encoding/binary"
@@ -179,8 +178,7 @@ func isSealedAck(stream, key []byte) bool {
 // newGCM returns the AES-GCM cipher for a key. It ignores errors, because the keyring has already
 // validated the key's length.
 func newGCM(key []byte) cipher.AEAD {
-	block, _ := aes.NewCipher(key)
-	gcm, _ := cipher.NewGCMWithRandomNonce(block)
+	gcm, _ := NewAEAD(key)
 	return gcm
 }
 

@@ -72,14 +72,12 @@ func (d *crashDetector) isGone(key incarnationKey, at netip.AddrPort, first bool
 		})
 	}
 	for _, wait := range []time.Duration{d.timing.RefusalGrace - d.timing.RefusalGap, d.timing.RefusalGrace} {
-		timer := time.NewTimer(time.Until(begun.Add(wait)))
-		defer timer.Stop()
 		select {
 		case <-answered:
 			return false
 		case <-d.tasks.ctx.Done():
 			return false
-		case <-timer.C:
+		case <-time.After(time.Until(begun.Add(wait))):
 		}
 		if !d.refuses(at) {
 			return false

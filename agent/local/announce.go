@@ -86,8 +86,7 @@ func (a *announcer) watch(ctx context.Context) {
 		}
 		backoff.Sleep(ctx, writeGrace)
 		for ctx.Err() == nil && !a.isUnsynced() && a.table.isBehind() {
-			isolated := a.cfg.Pool.Isolated(ctx)
-			if isolated {
+			if a.cfg.Pool.Isolated(ctx) {
 				a.announceUnsynced()
 				break
 			}

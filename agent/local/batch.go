@@ -1,6 +1,7 @@
 package local
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -134,12 +135,7 @@ func newBatch() *batch { return &batch{changed: map[entryKey]bool{}, growth: new
 // batch already changes. In that case p is based on outdated data, and must be built again after
 // the batch has been applied.
 func (b *batch) outdates(p *plan) bool {
-	for _, key := range append(p.changes(), p.read...) {
-		if b.changed[key] {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(append(p.changes(), p.read...), func(key entryKey) bool { return b.changed[key] })
 }
 
 // admit adds a plan to the batch. It returns an error instead if the plan, together with the

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/muster-sd/muster/health"
@@ -19,10 +20,7 @@ const (
 // instances out of service. Requesting the current mode changes nothing, not even the reason. The
 // mode persists across restarts.
 func (r *Registry) SetNodeMaintenance(ctx context.Context, o mvcc.WriteOptions, on bool, reason string) error {
-	if reason == "" {
-		reason = nodeNoReason
-	}
-	return r.setMaintenance(ctx, o, on, check.Definition{ID: health.NodeMaintenance, Token: o.Token, Name: nodeMaintenanceName, Notes: reason})
+	return r.setMaintenance(ctx, o, on, check.Definition{ID: health.NodeMaintenance, Token: o.Token, Name: nodeMaintenanceName, Notes: cmp.Or(reason, nodeNoReason)})
 }
 
 // SetServiceMaintenance is like [Registry.SetNodeMaintenance], but applies to a single instance.

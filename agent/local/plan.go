@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -79,9 +80,7 @@ func (p *plan) addService(reg *check.Registration, replace bool) error {
 		if p.checks[d.ID] != nil {
 			p.cfg.Logger.Warn(logSameCheckID, "service", s.row.ID, "check", d.ID, detail(logSameCheckID))
 		}
-		if d.Token == "" {
-			d.Token = reg.Token
-		}
+		d.Token = cmp.Or(d.Token, reg.Token)
 		if err := p.place(p.cfg.newCheck(d, s.row, true, fromClient)); err != nil {
 			return err
 		}
