@@ -2,6 +2,7 @@ package state
 
 import (
 	"encoding/hex"
+	"slices"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -148,12 +149,9 @@ func (k *registrationKeeper) keepInstances(node string) {
 // losesCheck reports whether a check of the snapshot's instance s would be overwritten by a current
 // check with the same ID. Without that check, s could wrongly appear healthy.
 func (k *registrationKeeper) losesCheck(s *catalog.Service) bool {
-	for _, c := range k.Health().ChecksOf(s.Node, s.ID) {
-		if k.current.Health.Check(s.Node, c.ID) != nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(k.Health().ChecksOf(s.Node, s.ID), func(c *health.Check) bool {
+		return k.current.Health.Check(s.Node, c.ID) != nil
+	})
 }
 
 // keepChecks copies the current checks of a node into the snapshot. It removes the snapshot's other

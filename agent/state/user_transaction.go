@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/muster-sd/muster/catalog"
@@ -102,10 +103,7 @@ func casMatches(there bool, modified, wanted uint64) bool {
 
 func (tx *Txn) operateNode(o *catalog.NodeOp) (*catalog.Node, error) {
 	n := tx.targetNode(o)
-	name := o.Node.Name
-	if name == "" {
-		name = o.Node.ID
-	}
+	name := cmp.Or(o.Node.Name, o.Node.ID)
 	switch o.Verb {
 	case catalog.VerbGet:
 		if n == nil {

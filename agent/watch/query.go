@@ -3,6 +3,7 @@
 package watch
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -132,11 +133,7 @@ func (q *Query) request() (path string, parameters url.Values) {
 		if q.Service != "" {
 			return "/v1/health/checks/" + url.PathEscape(q.Service), parameters
 		}
-		state := q.State
-		if state == "" {
-			state = "any"
-		}
-		return "/v1/health/state/" + url.PathEscape(state), parameters
+		return "/v1/health/state/" + url.PathEscape(cmp.Or(q.State, "any")), parameters
 	}
 	if q.Name != "" {
 		parameters.Set("name", q.Name)

@@ -128,12 +128,7 @@ func (a *caller) keyOrBelow(v *state.View, q *kv.Keys, key string) bool {
 		return false
 	}
 	below, _ := v.KV.List(&kv.List{Prefix: key}, nil)
-	for _, e := range below {
-		if a.key(e.Key) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(below, func(e *kv.Entry) bool { return a.key(e.Key) })
 }
 
 // serviceTags returns a filter that builds the service list from readable instances only.

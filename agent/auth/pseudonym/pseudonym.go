@@ -8,6 +8,7 @@
 package pseudonym
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -51,10 +52,7 @@ func Of(c catalog.Table, node string) Table {
 
 // For returns the pseudonym of a service, or [Unknown].
 func (t Table) For(service string) string {
-	if p, ok := t[strings.ToLower(service)]; ok {
-		return p
-	}
-	return Unknown
+	return cmp.Or(t[strings.ToLower(service)], Unknown)
 }
 
 // Resolve returns the service that a pseudonym stands for.

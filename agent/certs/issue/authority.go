@@ -3,6 +3,7 @@
 package issue
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -59,9 +60,7 @@ func NewAuthority(options AuthorityOptions) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	if options.Days == 0 {
-		options.Days = 5 * 365
-	}
+	options.Days = cmp.Or(options.Days, 5*365)
 	begin, end, err := period(options.Days)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package issue
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -136,12 +137,8 @@ func (r Request) template() (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.Datacenter == "" {
-		r.Datacenter = "dc1"
-	}
-	if r.Days == 0 {
-		r.Days = 365
-	}
+	r.Datacenter = cmp.Or(r.Datacenter, "dc1")
+	r.Days = cmp.Or(r.Days, 365)
 	begin, end, err := period(r.Days)
 	if err != nil {
 		return nil, err

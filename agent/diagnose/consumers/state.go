@@ -2,6 +2,7 @@ package consumers
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/catalog/consumer"
@@ -64,19 +65,8 @@ func (t target) stateOf(o observation) consumer.State {
 // urgency ranks a state by how much it needs the operator's attention; higher is more urgent. A
 // client with several queries is reported with the most urgent of their states.
 func urgency(s consumer.State) int {
-	switch s {
-	case consumer.Behind:
-		return 5
-	case consumer.IgnoresHealth:
-		return 4
-	case consumer.Denied:
-		return 3
-	case consumer.Disconnected:
-		return 2
-	case consumer.Current:
-		return 1
-	}
-	return 0
+	ascending := []consumer.State{consumer.Current, consumer.Disconnected, consumer.Denied, consumer.IgnoresHealth, consumer.Behind}
+	return slices.Index(ascending, s) + 1
 }
 
 // compareConsumers sorts consumers by the urgency of their state, so that those with an outdated

@@ -43,10 +43,7 @@ type backupJob struct {
 // value unless the agent is the packaged service, and the job's timer is enabled or its environment
 // file exists. states returns the systemd states of the job's timer and service.
 func findBackupJob(root, dataDir string, states func() (timer, service string)) backupJob {
-	exists := func(path string) bool {
-		_, err := os.Lstat(filepath.Join(root, path))
-		return err == nil
-	}
+	exists := hostFiles(root).exists
 	if dataDir != packageDataDir || !exists(activeUnit+"muster.service") {
 		return backupJob{}
 	}

@@ -53,13 +53,12 @@ func rejection(s *local.InstanceState) *apitype.SyncProblem {
 			Fix:   `make the check pass, and run "muster doctor" for the cause of its rejection`,
 		}
 	}
-	if mvcc.CodeOf(s.Rejection) == mvcc.NotUpgraded {
+	switch code := mvcc.CodeOf(s.Rejection); {
+	case code == mvcc.NotUpgraded:
 		return &apitype.SyncProblem{Cause: fmt.Sprint("its registration waits, because ", s.Rejection), Fix: "upgrade those servers; the agent then registers it"}
-	}
-	if mvcc.CodeOf(s.Rejection) == mvcc.DiskFull {
+	case code == mvcc.DiskFull:
 		return &apitype.SyncProblem{Cause: fmt.Sprint("the servers rejected its registration: ", s.Rejection), Fix: "free that space; the agent then registers it again"}
-	}
-	if mvcc.CodeOf(s.Rejection) != mvcc.Denied {
+	case code != mvcc.Denied:
 		return &apitype.SyncProblem{Cause: fmt.Sprint("the servers rejected its registration: ", s.Rejection), Fix: "correct the registration"}
 	}
 	// The server's "permission denied" message is not quoted, because it contains the accessor ID

@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // seenFile records when the server was last running. Operators and scripts read and edit it.
@@ -70,19 +72,12 @@ func (d *Dir) storeSeen(now time.Time) error {
 // RecordSeen periodically records that the server is running, until ctx is done. It retries after
 // an error, because a full disk may have free space again later.
 func (d *Dir) RecordSeen(ctx context.Context, logger *slog.Logger) error {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-timer.C:
-		}
-		next := seenInterval
+	for next := time.Duration(0); backoff.Sleep(ctx, next); {
+		next = seenInterval
 		if err := d.storeSeen(time.Now()); err != nil {
 			logger.Warn("updating the last-seen time failed; retrying", "error", err, "retry_in", seenRetry)
 			next = seenRetry
 		}
-		timer.Reset(next)
 	}
+	return nil
 }

@@ -2,6 +2,7 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"runtime"
@@ -32,10 +33,7 @@ func Describe(path string) apitype.Host {
 	if err != nil {
 		failed("system", err)
 	}
-	if path == "" {
-		path = string(os.PathSeparator)
-	}
-	out.Disk, err = hostDisk(path)
+	out.Disk, err = hostDisk(cmp.Or(path, string(os.PathSeparator)))
 	if err != nil {
 		failed("disk", err)
 	}

@@ -3,6 +3,7 @@ package host
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -135,13 +136,9 @@ func hostSystem(now time.Time) (*apitype.HostSystem, error) {
 	}
 	if b, err := readProc("/etc/os-release"); err == nil {
 		release := parseRelease(b)
-		if id := release["ID"]; id != "" {
-			out.Platform = id
-		}
-		out.PlatformFamily, _, _ = strings.Cut(release["ID_LIKE"], " ")
-		if out.PlatformFamily == "" {
-			out.PlatformFamily = out.Platform
-		}
+		family, _, _ := strings.Cut(release["ID_LIKE"], " ")
+		out.Platform = cmp.Or(release["ID"], out.Platform)
+		out.PlatformFamily = cmp.Or(family, out.Platform)
 		out.PlatformVersion = release["VERSION_ID"]
 	}
 	return out, nil

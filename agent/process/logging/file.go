@@ -1,6 +1,7 @@
 package logging
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -221,10 +222,7 @@ func (l *rotatedFile) parts() (folder, base, ext string) {
 	folder, name := filepath.Split(l.path)
 	ext = filepath.Ext(name)
 	base = strings.TrimSuffix(name, ext)
-	if ext == "" {
-		ext = ".log"
-	}
-	return folder, base, ext
+	return folder, base, cmp.Or(ext, ".log")
 }
 
 // prune removes the oldest rotated files beyond MaxFiles.

@@ -1,6 +1,9 @@
 package telemetry
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // Filter selects the series that are exported. Allow and Block hold prefixes of metric names, and
 // the longest matching prefix decides.
@@ -27,12 +30,7 @@ func (f *Filter) passes(names ...string) bool {
 }
 
 func anyHasPrefix(names []string, beginning string) bool {
-	for _, name := range names {
-		if strings.HasPrefix(name, beginning) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, beginning) })
 }
 
 // Idle returns the prefixes in f that match no known metric. Such a prefix may still match a series

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 // took adds a duration to a timer, in milliseconds.
@@ -164,11 +165,8 @@ func (r *Registry) Run(ctx context.Context, figures func() map[string]float64) e
 		if now := time.Now(); !now.Before(r.began.Add(interval)) {
 			r.end(now)
 		}
-		next := time.NewTimer(time.Until(time.Now().Truncate(pollInterval).Add(pollInterval)))
-		select {
-		case <-next.C:
-		case <-ctx.Done():
-			next.Stop()
+		next := time.Now().Truncate(pollInterval).Add(pollInterval)
+		if !backoff.Sleep(ctx, time.Until(next)) {
 			return nil
 		}
 	}

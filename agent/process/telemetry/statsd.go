@@ -10,6 +10,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/muster-sd/muster/internal/incident"
@@ -50,18 +51,13 @@ type sent struct {
 
 // Push sends the metrics to each configured statsd server once a second, until ctx is canceled.
 func (r *Registry) Push(ctx context.Context) error {
-	ends := make(chan struct{})
+	var pushers sync.WaitGroup
 	for _, sink := range r.config.Sinks {
 		p := &pusher{Sink: sink, from: r, log: r.config.Logger, sent: map[*series]sent{}}
 		p.tags = strings.Join(sink.Tags, ",")
-		go func() {
-			p.run(ctx)
-			ends <- struct{}{}
-		}()
+		pushers.Go(func() { p.run(ctx) })
 	}
-	for range r.config.Sinks {
-		<-ends
-	}
+	pushers.Wait()
 	return nil
 }
 

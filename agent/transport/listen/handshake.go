@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -60,12 +61,8 @@ func (c *lateAlert) Write(b []byte) (int, error) {
 
 // isHTTP reports whether the first five bytes of a connection look like a plaintext HTTP request.
 func isHTTP(begin string) bool {
-	for _, method := range []string{"GET /", "PUT /", "POST ", "HEAD ", "DELET", "OPTIO"} {
-		if strings.HasPrefix(begin, method) {
-			return true
-		}
-	}
-	return false
+	methods := []string{"GET /", "PUT /", "POST ", "HEAD ", "DELET", "OPTIO"}
+	return slices.ContainsFunc(methods, func(method string) bool { return strings.HasPrefix(begin, method) })
 }
 
 // linger closes conn after giving the peer time to read the error that was just sent. It discards
