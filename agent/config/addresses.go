@@ -425,10 +425,11 @@ func (r *resolver) clashes(all []listener) {
 				continue
 			}
 			// Report the error at a key that the user set, rather than at a default.
+			blamed, other := b, a
 			if !r.isUserSet(b.path) && r.isUserSet(a.path) {
-				a, b = b, a
+				blamed, other = a, b
 			}
-			r.fail(b.path, ": %s", fmt.Sprintf("%s at %s conflicts with %s at %s", b.what, b.at, a.what, a.at))
+			r.fail(blamed.path, ": %s at %s conflicts with %s at %s", blamed.what, blamed.at, other.what, other.at)
 		}
 	}
 }

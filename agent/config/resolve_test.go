@@ -415,6 +415,7 @@ func TestFaults(t *testing.T) {
 		{"nothing to advertise", `bind_addr = "0.0.0.0"`, `advertise_addr must be set: with bind_addr = "0.0.0.0" the agent advertises the private IPv4 address of this host, but it has none (its addresses: 198.51.100.7, 2001:db8::1, 2001:db8::2); advertise_addr = "198.51.100.7" selects that address`},
 		{"too much to advertise", `bind_addr = "::"`, `advertise_addr must be set: with bind_addr = "::" the agent advertises the public IPv6 address of this host, but it has 2: 2001:db8::1, 2001:db8::2`},
 		{"HTTP and DNS", `ports { http = 1, dns = 1 }`, `ports.http: HTTP at 127.0.0.1:1 conflicts with DNS at 127.0.0.1:1`},
+		{"three on one port", `ports { http = 8300, dns = 8300 }`, `ports.http: HTTP at 127.0.0.1:8300 conflicts with server RPC at 127.0.0.1:8300`},
 		{"gossip and RPC", `ports { server = 8301 }`, `ports.server: server RPC at 127.0.0.1:8301 conflicts with LAN gossip at 127.0.0.1:8301`},
 		{"all addresses and one", `client_addr = "0.0.0.0", ports { http = 8300 }`, `ports.http: HTTP at 0.0.0.0:8300 conflicts with server RPC at 127.0.0.1:8300`},
 		{"socket for DNS", `addresses { dns = "unix:///x" }`, `addresses.dns must be an IP address, but is "unix:///x"`},
