@@ -90,7 +90,7 @@ func (r *listPeersRunner) Run(streams cli.Streams, client *api.Client, _ []strin
 	} else {
 		printPeers(streams.Out, known.Servers)
 	}
-	if gone := notAlive(client, known.Servers); r.QueryOptions().Datacenter == "" && len(gone) > 0 {
+	if gone := notAlive(client, string(r.Datacenter), known.Servers); len(gone) > 0 {
 		fmt.Fprintf(streams.Err, "Warning: the agent reports that these servers are not alive: %s\n", strings.Join(gone, ", "))
 	}
 	return err
@@ -110,14 +110,18 @@ func printPeers(w io.Writer, servers []*api.RaftServer) {
 }
 
 // notAlive describes the Raft peers that are not live members of the gossip pool. The table of
-// peers does not show this, because it lists such servers as followers.
-func notAlive(client *api.Client, servers []*api.RaftServer) (gone []string) {
+// peers does not show this, because it lists such servers as followers. The result is empty for
+// the peers of another datacenter, which are never members of the agent's pool.
+func notAlive(client *api.Client, datacenter string, servers []*api.RaftServer) (gone []string) {
 	members, err := client.Agent().Members(false)
 	if err != nil {
 		return nil
 	}
 	status := map[string]string{}
 	for _, m := range members {
+		if datacenter != "" && !strings.EqualFold(m.Tags["dc"], datacenter) {
+			return nil
+		}
 		if id := m.Tags["id"]; status[id] != "alive" {
 			status[id] = statusName(m.Status)
 		}

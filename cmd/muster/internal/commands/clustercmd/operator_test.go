@@ -55,6 +55,22 @@ func TestRaftCommands(t *testing.T) {
 				"srv-2      b   10.0.0.2:8300  follower  true   3             0             unknown",
 				"(unknown)  c   10.0.0.3:8300  follower  false  3             0             unknown",
 			)}},
+		{name: "servers of another datacenter", line: "operator raft list-peers -datacenter=dc2", words: 3,
+			responses: map[string]clitest.Response{
+				"GET /v1/operator/raft/configuration?dc=dc2": {Body: `{"Servers":[{"ID":"a","Node":"srv-1","Address":"10.0.0.1:8300","ProtocolVersion":"3","Voter":true}]}`},
+				"GET /v1/agent/members?dc=dc2":               {Body: `[{"Name":"web","Tags":{"id":"w","dc":"dc1"},"Status":1}]`}},
+			want: clitest.Want{Out: clitest.Lines(
+				"Node   ID  Address        State     Voter  RaftProtocol  Commit Index  Trails Leader By",
+				"srv-1  a   10.0.0.1:8300  follower  true   3             0             unknown",
+			)}},
+		{name: "servers of the agent's datacenter by name", line: "operator raft list-peers -datacenter=dc1", words: 3,
+			responses: map[string]clitest.Response{
+				"GET /v1/operator/raft/configuration?dc=dc1": {Body: `{"Servers":[{"ID":"a","Node":"srv-1","Address":"10.0.0.1:8300","ProtocolVersion":"3","Voter":true}]}`},
+				"GET /v1/agent/members?dc=dc1":               {Body: `[{"Name":"web","Tags":{"id":"w","dc":"dc1"},"Status":1}]`}},
+			want: clitest.Want{Err: "not alive: a (not a member)", Out: clitest.Lines(
+				"Node   ID  Address        State     Voter  RaftProtocol  Commit Index  Trails Leader By",
+				"srv-1  a   10.0.0.1:8300  follower  true   3             0             unknown",
+			)}},
 		{name: "what to do without a leader", line: "operator raft list-peers", words: 3,
 			responses: map[string]clitest.Response{"GET /v1/operator/raft/configuration": {Status: 500, Body: "No cluster leader"}},
 			want:      clitest.Want{Err: `"muster operator raft list-peers -stale" shows the voters`, Code: 1}},
