@@ -17,9 +17,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Run ten tests in parallel, because most tests only wait for other processes. The flag
+	// Run 16 tests in parallel, because most tests only wait for other processes. The flag
 	// -parallel overrides this default.
-	if err := flag.Set("test.parallel", "10"); err != nil {
+	if err := flag.Set("test.parallel", "16"); err != nil {
 		panic(err)
 	}
 	defer proctest.RemoveBuilds()
