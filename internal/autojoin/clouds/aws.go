@@ -115,7 +115,7 @@ type responseError interface {
 }
 
 // ec2Endpoint returns the URL of EC2's API. given is the endpoint in the entry, which takes
-// precedence over AWS's autojoin.Settings. Without either, the URL follows from the region.
+// precedence over AWS's settings. Without either, the URL follows from the region.
 func ec2Endpoint(ctx context.Context, given string, c aws.Config) (string, error) {
 	if given == "" {
 		given = configuredEndpoint(ctx, c)

@@ -58,7 +58,7 @@ func NewAgentBudget(limit func() Limit) *Budget {
 }
 
 // Clients returns the quota for memory that clients hold between requests, such as connections and
-// watches. It has no limit unless b came from [NewAgentBudget].
+// watches. It is nil unless b came from [NewAgentBudget].
 func (b *Budget) Clients() *Quota { return b.clients }
 
 // Claim describes memory that an operation needs.
@@ -111,7 +111,7 @@ type Reservation struct {
 	// at that time.
 	since   time.Time
 	retired int64
-	// released is closed by Release. It has no limit unless the reservation was aborted for keeping too
+	// released is closed by Release. It is nil unless the reservation was aborted for keeping too
 	// many replaced rows in memory.
 	released chan struct{}
 }
