@@ -42,13 +42,15 @@ type flagGroup struct {
 }
 
 func flagGroups() []flagGroup {
+	connection := flagsOf(new(cli.Connection).Define)
+	server, _ := without(flagsOf(new(cli.Connection).DefineServer), connection)
 	return []flagGroup{
 		{"Output format", "Most commands that print data accept this flag.",
 			"[`-format`](#output-format)", flagsOf(new(cli.Format).Define)},
 		{"Connection flags", "Commands that contact an agent accept these flags.",
-			"the [connection flags](#connection-flags)", flagsOf(new(cli.Connection).Define)},
+			"the [connection flags](#connection-flags)", connection},
 		{"Server flags", "Most commands whose requests reach a server also accept these flags. `muster kv sync` and `muster acl policy apply` ignore `-stale`.",
-			"[server flags](#server-flags)", flagsOf(new(cli.Connection).DefineServer)},
+			"[server flags](#server-flags)", server},
 	}
 }
 

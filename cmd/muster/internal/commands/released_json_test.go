@@ -43,7 +43,7 @@ func TestReleasedJSONFields(t *testing.T) {
 		if f := flags.Lookup("format"); f == nil || !strings.Contains(f.Usage, "json") {
 			return
 		}
-		runner := reflect.Indirect(reflect.ValueOf(c.New())).Type()
+		runner := runnerType(c)
 		fields, complete := s.printedBy(runner.PkgPath(), runner.Name())
 		if !complete && len(other[name]) == 0 {
 			t.Errorf("cannot find the fields that \"muster %s -format=json\" prints; add the command to otherFields", name)
@@ -53,6 +53,15 @@ func TestReleasedJSONFields(t *testing.T) {
 		}
 	})
 	fieldtest.Released(t, sourceTop, "json", names)
+}
+
+// runnerType returns the type of a command's runner, or of the runner that [cli.WithClient] wraps.
+func runnerType(c *cli.Command) reflect.Type {
+	runner := reflect.Indirect(reflect.ValueOf(c.New()))
+	if wrapped := runner.FieldByName("ClientRunner"); wrapped.IsValid() {
+		runner = reflect.Indirect(wrapped.Elem())
+	}
+	return runner.Type()
 }
 
 // otherFields returns, by command, the fields that the methods of the command's runner do not show.
