@@ -193,8 +193,9 @@ func (m *mockTelemetry) Monitor(ctx context.Context, level slog.Level, asJSON bo
 	return m.monitor(ctx, level, asJSON)
 }
 
-func (*mockTelemetry) Update(map[string]float64)             {}
-func (*mockTelemetry) ServiceSeries(string, []string) []byte { return nil }
+func (*mockTelemetry) Update(map[string]float64)                     {}
+func (*mockTelemetry) InstanceSeries([]health.InstanceCounts) []byte { return nil }
+func (*mockTelemetry) ServiceSeries(string, []string) []byte         { return nil }
 
 // here is the metadata of a result from the leader.
 var here = mvcc.Meta{Index: 7, KnownLeader: true}

@@ -20,6 +20,7 @@ type quietAgent struct{ m *mocks }
 func (quietAgent) OnlyPassing() bool                                        { return false }
 func (quietAgent) HTTPFailed(*http.Request, string, int, string)            {}
 func (quietAgent) DiscoveryCache() apitype.DiscoveryCache                   { return apitype.DiscoveryCache{} }
+func (quietAgent) InstanceCounts() []health.InstanceCounts                  { return nil }
 func (quietAgent) ServiceGauges() (map[string]float64, map[string][]string) { return nil, nil }
 
 func (quietAgent) Served(consumer.Lookup, consumer.Version, bool, time.Duration) {}

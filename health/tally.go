@@ -25,6 +25,7 @@ type talliedInstance struct {
 	node                       string
 	status                     Status
 	drained, withDrain, canary bool
+	inMaintenance              bool
 }
 
 // Tally counts the instances in t and c. old is the tally of another version of the tables, or nil.
@@ -69,7 +70,7 @@ func (t Table) tallyService(c catalog.Table, service string) *serviceTally {
 		e := &entries[n]
 		drained := traffic.drained(e.Service)
 		instances[n] = talliedInstance{
-			service: e.Service, node: e.Node.Name, status: e.countedStatus(),
+			service: e.Service, node: e.Node.Name, status: e.countedStatus(), inMaintenance: e.InMaintenance(),
 			drained: drained, withDrain: t.drains.of(e.Service) != nil, canary: !drained && traffic.policy.canary(e.Service),
 		}
 	}

@@ -31,10 +31,16 @@ func (v *View) lastDerived() *derived {
 // seesNode and seesService select the names that the caller may read. Pass nil to select all names,
 // which is faster than passing a function that always returns true.
 func (v *View) Summary(seesNode, seesService func(name string) bool, w *mvcc.Watch) (*health.Summary, uint64) {
+	return v.Health.Summarize(v.Catalog, v.Tally(), seesNode, seesService), v.Health.SummaryIndex(v.Catalog, w)
+}
+
+// Tally counts the instances of all services. It reads only the services that have changed since
+// the last call.
+func (v *View) Tally() *health.Tally {
 	last := &v.lastDerived().tally
 	tally := v.Health.Tally(v.Catalog, last.Load())
 	last.Store(tally)
-	return v.Health.Summarize(v.Catalog, tally, seesNode, seesService), v.Health.SummaryIndex(v.Catalog, w)
+	return tally
 }
 
 // services is like [catalog.Table.Services], but reuses the work of earlier calls.

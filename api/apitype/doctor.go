@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/verdict"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
@@ -16,6 +17,8 @@ type Doctor interface {
 	// ServiceGauges returns, for each metric about services with problems, the number of affected
 	// services and their names.
 	ServiceGauges() (counts map[string]float64, names map[string][]string)
+	// InstanceCounts returns the numbers of instances of all services, sorted by name.
+	InstanceCounts() []health.InstanceCounts
 }
 
 // Examination holds the options of an examination.

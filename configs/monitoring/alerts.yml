@@ -209,6 +209,17 @@ groups:
         annotations:
           summary: '{{ with $labels.service }}Service {{ . }}{{ else }}A service{{ end }} has too few healthy instances, so its critical instances receive traffic.'
 
+      # Instances that are drained or in maintenance never have the status "critical".
+      - alert: MusterServiceDegraded
+        expr: |
+          max by (job, service) (
+            muster_service_instances{status="critical"} / ignoring (status) sum without (status) (muster_service_instances)
+          ) >= 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of the instances of service {{ $labels.service }} have failed. "muster why {{ $labels.service }}" shows the causes.'
+
       - alert: MusterMemoryNearlyFull
         expr: muster_memory_data_bytes > 0.8 * muster_memory_data_limit_bytes
         for: 5m

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/overview"
 )
 
@@ -54,6 +55,15 @@ func (d *Doctor) ServiceGauges() (counts map[string]float64, names map[string][]
 	s.removed.Store(&removed)
 	counts = map[string]float64{"muster.services.unavailable": float64(len(down)), "muster.services.vanished": float64(len(vanished))}
 	return counts, map[string][]string{"muster.service.down": down, "muster.service.vanished": vanished, "muster.service.failing_open": failingOpen}
+}
+
+// InstanceCounts counts the instances of each service. It returns nil on a client agent, and
+// applies no ACLs.
+func (d *Doctor) InstanceCounts() []health.InstanceCounts {
+	if !d.Surveyor.Server {
+		return nil
+	}
+	return d.Inspector.Machine.View().Tally().InstanceCounts()
 }
 
 // receiveMisses records the empty lookups and the only_passing setting that a client agent has sent

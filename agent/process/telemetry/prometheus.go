@@ -4,6 +4,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/muster-sd/muster/health"
 )
 
 // shares lists the quantiles that the Prometheus output reports for each timer.
@@ -38,16 +40,41 @@ func (r *Registry) Prometheus() ([]byte, bool) {
 // The JSON and statsd outputs are not built for a particular caller, so they cannot be filtered by
 // token. They report only the number of such services.
 func (r *Registry) ServiceSeries(metric string, services []string) []byte {
-	m, name := metricOf(gauge, metric), r.fullName(metric)
-	if len(services) == 0 || !r.filter.Load().passes(name, r.withHost(gauge, name)) {
+	name, out := r.beginGauge(metric)
+	if out == nil || len(services) == 0 {
 		return nil
 	}
-	name = prometheusName(m, name)
-	out := []byte(m.header(name))
 	for _, service := range services {
 		out = appendLine(out, name, []label{{"service", service}}, 1)
 	}
 	return out
+}
+
+// InstanceSeries is like [Registry.ServiceSeries] for the gauge muster.service.instances, which has
+// one series for each service and status.
+func (r *Registry) InstanceSeries(services []health.InstanceCounts) []byte {
+	name, out := r.beginGauge("muster.service.instances")
+	if out == nil || len(services) == 0 {
+		return nil
+	}
+	statuses := [...]string{"passing", "warning", "critical", "maintenance", "drained"}
+	for _, s := range services {
+		for i, count := range [len(statuses)]int{s.Passing, s.Warning, s.Critical, s.Maintenance, s.Drained} {
+			out = appendLine(out, name, []label{{"service", s.Service}, {"status", statuses[i]}}, float64(count))
+		}
+	}
+	return out
+}
+
+// beginGauge returns the Prometheus name and the header of a gauge. The header is nil if the
+// configured filter blocks the gauge.
+func (r *Registry) beginGauge(metric string) (name string, header []byte) {
+	m, name := metricOf(gauge, metric), r.fullName(metric)
+	if !r.filter.Load().passes(name, r.withHost(gauge, name)) {
+		return "", nil
+	}
+	name = prometheusName(m, name)
+	return name, []byte(m.header(name))
 }
 
 // header returns the lines that precede the series of a metric.

@@ -71,6 +71,7 @@ var variableLabels = map[string]string{
 	"rpc.rate_limit.exceeded":             "limit_type mode",
 	"muster.check.run":                    "kind status",
 	"muster.check.turns":                  "status",
+	"muster.service.instances":            "service status",
 	"muster.service.down":                 "service",
 	"muster.service.vanished":             "service",
 	"muster.service.failing_open":         "service",

@@ -264,6 +264,41 @@ tests:
           - {labels: '{alertname="MusterServiceVanished", severity="warning", service="mail"}', value: 1}
           - {labels: '{alertname="MusterServiceFailingOpen", severity="critical", service="api"}', value: 1}
 
+  - name: services of which half of the instances have failed
+    interval: 1m
+    input_series:
+      - {series: 'muster_service_instances{job="muster", instance="a", service="web", status="passing"}', values: '1x30'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="web", status="critical"}', values: '2x30'}
+      - {series: 'muster_service_instances{job="muster", instance="b", service="web", status="passing"}', values: '1x30'}
+      - {series: 'muster_service_instances{job="muster", instance="b", service="web", status="critical"}', values: '2x30'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="half", status="warning"}', values: '1x30'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="half", status="critical"}', values: '1x30'}
+    alert_rule_test:
+      - {alertname: MusterServiceDegraded, eval_time: 4m, exp_alerts: []}
+      - alertname: MusterServiceDegraded
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: muster, severity: warning, service: web}
+            exp_annotations: {summary: 66.67% of the instances of service web have failed. "muster why web" shows the causes.}
+          - exp_labels: {job: muster, severity: warning, service: half}
+            exp_annotations: {summary: 50% of the instances of service half have failed. "muster why half" shows the causes.}
+
+  - name: few failures, drains, maintenance and rolling deployments
+    interval: 1m
+    input_series:
+      - {series: 'muster_service_instances{job="muster", instance="a", service="few", status="passing"}', values: '2x30'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="few", status="critical"}', values: '1x30'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="planned", status="passing"}', values: '0x30'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="planned", status="critical"}', values: '1x30'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="planned", status="maintenance"}', values: '1x30'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="planned", status="drained"}', values: '1x30'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="rolling", status="passing"}', values: '2 1x3 2 1x3 2x20'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="rolling", status="critical"}', values: '0 1x3 0 1x3 0x20'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="surge", status="passing"}', values: '2x30'}
+      - {series: 'muster_service_instances{job="muster", instance="a", service="surge", status="critical"}', values: '0 1x20 0x8'}
+    promql_expr_test:
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[30m])) or vector(0)', eval_time: 30m, exp_samples: [{labels: '{}', value: 0}]}
+
   - name: failed instances that are removed
     interval: 1m
     input_series:
