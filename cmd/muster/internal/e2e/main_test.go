@@ -17,9 +17,14 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Run 16 tests in parallel, because most tests only wait for other processes. The flag
-	// -parallel overrides this default.
-	if err := flag.Set("test.parallel", "16"); err != nil {
+	// Run many tests in parallel, because most tests only wait for other processes. Long tests
+	// need more CPU time, and would miss their deadlines beside as many others. The flag -parallel
+	// overrides these defaults.
+	parallel := "16"
+	if os.Getenv("MUSTER_TEST_LONG") != "" {
+		parallel = "10"
+	}
+	if err := flag.Set("test.parallel", parallel); err != nil {
 		panic(err)
 	}
 	defer proctest.RemoveBuilds()
