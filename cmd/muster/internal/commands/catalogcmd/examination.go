@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/health/verdict"
 )
 
@@ -78,32 +79,54 @@ func (e examination) addTo(overview []byte) []byte {
 	return slices.Concat(bytes.TrimSuffix(bytes.TrimSpace(overview), []byte("}")), []byte(","), more[1:])
 }
 
+// evidence converts the examination into the input of [verdict.Judge]. The fields that describe the
+// catalog are left empty.
+func (e examination) evidence() *verdict.Evidence {
+	d, out := e.Diagnosis, &verdict.Evidence{NotExamined: e.NotExamined}
+	if d == nil {
+		return out
+	}
+	out.Diagnosis = new(verdict.Diagnosis)
+	for _, c := range d.Causes {
+		out.Diagnosis.Causes = append(out.Diagnosis.Causes, verdict.Cause{Severity: verdict.Level(c.Severity), Kind: c.Kind,
+			Summary: c.Summary, Nodes: c.Nodes, Services: c.Services, Urgent: c.Urgent, Deliberate: c.Deliberate})
+	}
+	for _, u := range d.Unchecked {
+		out.Diagnosis.Unchecked = append(out.Diagnosis.Unchecked, verdict.Unchecked{Reason: u.Reason})
+	}
+	return out
+}
+
 // judge combines the examination with the catalog overview o into a verdict, which is the overall
 // assessment of the datacenter that "muster status" prints.
-//
-// The agent can add the verdict to the overview, but then sends nothing until its examination has
-// ended. The command could neither print the catalog first nor keep examinationTimeout.
 func (e examination) judge(o *client.Overview) *verdict.Result {
-	// The fields of the evidence have the same names and types as those of the two responses. The
-	// client has already decoded these fields, so the conversions cannot fail.
-	var evidence verdict.Evidence
-	examined, _ := json.Marshal(e)
-	_ = json.Unmarshal(o.Raw, &evidence)
-	_ = json.Unmarshal(examined, &evidence)
-	return verdict.Judge(&evidence)
+	all := e.evidence()
+	all.KnownLeader = o.KnownLeader
+	all.LastContactSeconds = o.LastContactSeconds
+	all.Held = o.Held
+	all.Restricted = o.Restricted
+	all.Servers, all.Clients = overview.Agents(o.Servers), overview.Agents(o.Clients)
+	all.Totals = overview.Totals(o.Totals)
+	for _, s := range o.Services {
+		all.Services = append(all.Services, overview.Service(s))
+	}
+	for _, r := range o.Removed {
+		all.Removed = append(all.Removed, verdict.Removal{Service: r.Service, Failed: r.Failed})
+	}
+	for _, d := range o.AbsentDrains {
+		all.AbsentDrains = append(all.AbsentDrains, overview.AbsentDrain(d))
+	}
+	return verdict.Judge(all)
 }
 
 // gap returns a sentence that says what the examination did not cover, or "" if it was complete. If
 // there are several gaps, it returns the first.
 func (e examination) gap() string {
-	evidence := &verdict.Evidence{NotExamined: e.NotExamined}
-	if e.Diagnosis != nil {
-		// Omit the causes of faults. Judge would compare them with the catalog overview, which is
+	evidence := e.evidence()
+	if evidence.Diagnosis != nil {
+		// Drop the causes of faults. Judge would compare them with the catalog overview, which is
 		// missing here, and would wrongly report that the catalog no longer shows these faults.
-		evidence.Diagnosis = new(verdict.Diagnosis)
-		for _, u := range e.Diagnosis.Unchecked {
-			evidence.Diagnosis.Unchecked = append(evidence.Diagnosis.Unchecked, verdict.Unchecked{Reason: u.Reason})
-		}
+		evidence.Diagnosis.Causes = nil
 	}
 	if gaps := verdict.Judge(evidence).NotExamined; len(gaps) > 0 {
 		return gaps[0]

@@ -88,8 +88,9 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	defer cancel()
 	examined := examine(ctx, agent)
 	o, err := agent.Overview(ctx, r.all)
-	switch status, _ := errors.AsType[api.StatusError](err); {
-	case status.Code == http.StatusNotFound:
+	var status api.StatusError
+	switch {
+	case errors.As(err, &status) && status.Code == http.StatusNotFound:
 		return errors.New(`"muster status" requires an agent that runs Muster`)
 	case status.Code >= http.StatusInternalServerError && examined().connectionFault() != nil:
 		// An agent that reaches no server reports that there is no leader, even if the cluster is
