@@ -135,7 +135,7 @@ func TestMemoryCountsOutputsAndRenames(t *testing.T) {
 	}
 }
 
-// Thousands of ordinary instances of one service fit into 128 MiB, and take little more than their estimate.
+// Thousands of ordinary instances of one service fit into 128 MiB, and take no more than their estimate.
 func TestMemoryEstimateCoversTheHeap(t *testing.T) {
 	live := func() int64 { runtime.GC(); return memory.Live() }
 	for count, d := range map[int64]check.Definition{4500: {TTL: time.Hour}, 3500: {HTTP: "http://127.0.0.1:1/health", Interval: time.Hour}} {
@@ -152,13 +152,7 @@ func TestMemoryEstimateCoversTheHeap(t *testing.T) {
 			u, _ := r.MemoryUsage()
 			heap := live() - before
 			t.Logf("%s: heap %d, estimate %d per instance", d.Kind(), heap/count, u.Bytes/count)
-			allowed := u.Bytes
-			if d.Kind() == check.HTTP {
-				// probeBytes does not cover the state with which a check follows its port, so the
-				// estimate is about 5% too low.
-				allowed += u.Bytes / 10
-			}
-			if heap > allowed {
+			if heap > u.Bytes {
 				t.Errorf("%s: the heap has grown by %d bytes, but the estimate is %d", d.Kind(), heap, u.Bytes)
 			}
 		})
