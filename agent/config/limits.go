@@ -73,3 +73,6 @@ const (
 
 // minMemoryBytes is the lowest limits.memory_bytes.
 const minMemoryBytes = 64 << 20
+
+// maxQuoted is the number of characters of a value that an error message quotes.
+const maxQuoted = 40

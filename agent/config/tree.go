@@ -242,7 +242,7 @@ func syntaxMessage(err *syntax.Error, text []byte) string {
 }
 
 // shorten truncates a value for an error message.
-func shorten(text string) string { return wording.Shorten(text, 40, "…") }
+func shorten(text string) string { return wording.Shorten(text, maxQuoted, "…") }
 
 // positionError is an error at a position in a configuration source.
 type positionError struct {

@@ -230,5 +230,5 @@ func isPort(text string) bool {
 	return err == nil && n >= 1 && n <= MaxPort
 }
 
-// shorten truncates a string to 40 characters, for quoting it in an error message.
-func shorten(text string) string { return wording.Shorten(text, 40, "…") }
+// shorten truncates a string for quoting it in an error message.
+func shorten(text string) string { return wording.Shorten(text, maxQuoted, "…") }
