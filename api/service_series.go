@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"unicode/utf8"
@@ -32,10 +31,7 @@ func (c *call) refreshServiceGauges() (text []byte) {
 	}
 	counted := slices.DeleteFunc(c.h.Doctor.InstanceCounts(), func(s health.InstanceCounts) bool { return omits(s.Service) })
 	if len(counted) > maxCountedServices {
-		// The alert on degraded services needs the services with the largest share of failures.
-		slices.SortStableFunc(counted, func(a, b health.InstanceCounts) int {
-			return cmp.Or(cmp.Compare(b.Critical*a.Total(), a.Critical*b.Total()), cmp.Compare(b.Total()-b.Passing, a.Total()-a.Passing))
-		})
+		slices.SortStableFunc(counted, health.MostDegradedFirst) // keeps the services that could fire an alert
 		counted = counted[:maxCountedServices]
 	}
 	return append(text, c.h.Telemetry.InstanceSeries(counted)...)

@@ -1,10 +1,12 @@
 package health
 
+import "cmp"
+
 // InstanceCounts holds the numbers of a service's instances by their state, for the metrics.
 //
-// Each instance counts once. An instance that an operator has taken out of service counts as in
-// maintenance or, failing that, as drained, whatever its checks say. Stopping such an instance, or
-// its host, is therefore no failure.
+// Each instance counts once. Maintenance takes precedence over a drain, and both take precedence
+// over the instance's checks. An operator can therefore stop a drained instance, or its host,
+// without adding to the number of critical instances.
 type InstanceCounts struct {
 	Service string
 	// Counts covers the instances that are neither in maintenance nor drained.
@@ -12,9 +14,15 @@ type InstanceCounts struct {
 	Maintenance, Drained int
 }
 
-// Total returns the number of the service's instances.
-func (c *InstanceCounts) Total() int {
-	return c.Passing + c.Warning + c.Critical + c.Maintenance + c.Drained
+func (c *InstanceCounts) total() int { return c.Passing + c.notPassing() }
+
+func (c *InstanceCounts) notPassing() int { return c.Warning + c.Critical + c.Maintenance + c.Drained }
+
+// MostDegradedFirst orders services by their share of critical instances, the largest first. With
+// equal shares, the service with more instances that are not passing comes first.
+func MostDegradedFirst(a, b InstanceCounts) int {
+	byShare := cmp.Compare(b.Critical*a.total(), a.Critical*b.total())
+	return cmp.Or(byShare, cmp.Compare(b.notPassing(), a.notPassing()))
 }
 
 func (c *InstanceCounts) count(i talliedInstance) {
@@ -36,7 +44,7 @@ func (t *Tally) InstanceCounts() []InstanceCounts {
 		for _, instance := range s.Value.instances {
 			counts.count(instance)
 		}
-		if counts.Total() > 0 {
+		if counts.total() > 0 {
 			all = append(all, counts)
 		}
 	}

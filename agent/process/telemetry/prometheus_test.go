@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/health"
 )
 
 func TestPrometheusText(t *testing.T) {
@@ -77,6 +79,17 @@ func TestPromtool(t *testing.T) {
 		if line = strings.TrimSpace(line); line != "" && !aboutNames.MatchString(line) {
 			t.Error(line)
 		}
+	}
+}
+
+func TestInstanceSeriesCanBeFilteredOut(t *testing.T) {
+	r, web := newRegistry(t), []health.InstanceCounts{{Service: "web", Drained: 2}}
+	if got := string(r.InstanceSeries(web)); !strings.HasSuffix(got, `muster_service_instances{service="web",status="drained"} 2`+"\n") {
+		t.Errorf("got %s", got)
+	}
+	r.SetFilter(Filter{Block: []string{"muster.service.instances"}, Others: true})
+	if got := r.InstanceSeries(web); got != nil {
+		t.Errorf("despite the filter: got %s", got)
 	}
 }
 

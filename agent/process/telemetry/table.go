@@ -142,7 +142,7 @@ var measured = []metric{
 	{"muster.check.run", timer, labelled, "Health check duration by kind and resulting status."},
 	{"muster.services.unavailable", gauge, servers, "Services without an available instance. A service whose last instance failed and was removed counts as long as clients look it up."},
 	{"muster.services.vanished", gauge, servers, "Services that have no instances at all, and that either are still looked up by clients or lost their last instance to a failure within the past hour."},
-	{"muster.service.instances", gauge, labelled, "Instances of each service by status: passing, warning, critical, maintenance or drained. An instance in maintenance or drained counts only as that, even if it fails."},
+	{"muster.service.instances", gauge, labelled, "Instances of each service by status: passing, warning, critical, maintenance or drained. Each instance counts once: maintenance and drains take precedence over its checks."},
 	{"muster.service.down", gauge, labelled, "1 for each service without an available instance. A service whose last instance failed and was removed counts as long as clients look it up."},
 	{"muster.service.vanished", gauge, labelled, "1 for each service that has no instances at all, and that either is still looked up by clients or lost its last instance to a failure within the past hour."},
 	{"muster.service.failing_open", gauge, labelled, "1 for each service with fewer healthy instances than its traffic policy requires."},

@@ -104,7 +104,10 @@ func TestMetricsNameTheAffectedServicesThatTheTokenMayRead(t *testing.T) {
 		scrape := func(rules string) []string {
 			token := integration.Grant(t, a, 1, `agent_prefix "" { policy = "read" } `+rules)
 			text := integration.AwaitResponse(t, a, "GET "+prometheusPath+"&token="+token, http.StatusOK, "\nmuster_services_unavailable 103\n")
-			return regexp.MustCompile(`(?m)^muster_service_(down|vanished|failing_open).*`).FindAllString(text, -1)
+			if rules != "" { // other tests cover the counts of readable services
+				text = instanceSeries.ReplaceAllString(text, "")
+			}
+			return regexp.MustCompile(`(?m)^muster_service_.*`).FindAllString(text, -1)
 		}
 		if got := scrape(""); got != nil {
 			t.Errorf("without service:read: got %q", got)
