@@ -7,12 +7,32 @@ import { span, stamp, useNow } from './words.js';
 
 const probe = { every: 2000, timeout: 5000 };
 const leaderPoll = { every: 3000, timeout: 10_000 };
+const spareDelay = 2000; // milliseconds after which ping suspects that its request has not been sent
+
+// ping requests a file, and returns the response. The request can be stuck in the browser, if the
+// requests of several windows wait for frozen servers on all six connections. Browsers have separate
+// connections for requests without credentials, so ping then also sends such a request. Only its
+// success counts, because a proxy may require a cookie or a client certificate.
+async function ping(signal) {
+  const over = new AbortController();
+  const request = (credentials) => fetch('icon.svg', { method: 'HEAD', cache: 'no-store', credentials, signal: AbortSignal.any([signal, over.signal]) });
+  let timer;
+  const spare = new Promise((resolve) => {
+    timer = setTimeout(() => request('omit').then((response) => response.ok && resolve(response), () => {}), spareDelay);
+  });
+  try {
+    return await Promise.race([request('same-origin'), spare]);
+  } finally {
+    clearTimeout(timer);
+    over.abort();
+  }
+}
 
 // watchConnection keeps connection current. A blocking query cannot tell a hung agent from a quiet
 // cluster, so the page also requests a file, which the agent serves without asking a server.
 export function watchConnection() {
   keep(async (signal) => {
-    const { status } = await fetch('icon.svg', { method: 'HEAD', cache: 'no-store', signal });
+    const { status } = await ping(signal);
     if (status >= 500) tellLost(); // a proxy has responded in place of the agent
     else tell({ lost: null });
   }, tellLost, probe);

@@ -4,12 +4,14 @@ import { Failure, read } from './agent.js';
 import { useEffect, useLayoutEffect, useRef, useState } from './html.js';
 import { urlFilter } from './route.js';
 import { follow } from './stream.js';
+import { turn } from './turn.js';
 
 const wait = 15; // blocking query wait in seconds; the agent adds up to 1/16
 const silence = 30_000; // a request has failed after this long without data
 const retry = 2_000;
 const slowRetry = 10_000; // after a denial, and at most between the attempts of useRead
 const minInterval = 1_000; // minimum milliseconds between requests, however often the data changes
+const pollInterval = 2_000; // milliseconds between requests while another window has the turn
 const clockSkew = 60_000; // how far the clock of the user who shared a link may be ahead
 
 // purgeCheck is the interval at which a displayed old value is read again. A purge changes no index,
@@ -90,14 +92,15 @@ export function keep(ask, fail, { every = minInterval, timeout = silence } = {})
   };
 }
 
-// query runs a blocking query. It uses stale reads so that the UI works without a leader.
-function query(path, give, unindexed) {
+// query runs a blocking query if blocks is set, and otherwise an ordinary one. It uses stale reads so
+// that the UI works without a leader.
+function query(path, give, { unindexed, blocks }) {
   const join = path.includes('?') ? '&' : '?';
   let index = 0;
   return async (signal) => {
     const known = index;
     index = 0; // after an error, a server with different indexes may respond
-    const answer = await read(`${path}${join}stale${known ? `&index=${known}&wait=${wait}s` : ''}`, { signal });
+    const answer = await read(`${path}${join}stale${known && blocks ? `&index=${known}&wait=${wait}s` : ''}`, { signal });
     if (unindexed || answer.index !== known) give(answer);
     index = BigInt(answer.index) < BigInt(known) ? 0 : answer.index;
   };
@@ -147,14 +150,16 @@ function useAsOf(path) {
 export function useLive(livePath, { unindexed } = {}) {
   const [state, set] = useState({});
   const path = useAsOf(livePath);
+  const polls = !useHeard(turn).mine && path === livePath;
   useEffect(() => {
     if (!path) return undefined;
     const give = (answer) => set({ path, ...answer, received: performance.now() });
     const fail = (error) => set((old) => failed(old, path, error));
-    if (path === livePath) return keep(follow(path, give) || query(path, give, unindexed), fail);
+    if (polls) return keep(query(path, give, { unindexed }), fail, { every: pollInterval });
+    if (path === livePath) return keep(follow(path, give) || query(path, give, { unindexed, blocks: true }), fail);
     const isValue = /^\/v1\/kv\/[^?]+$/.test(livePath);
     return keep(async (signal) => give(await read(`${path}&stale`, { signal })) || !isValue, fail, { every: purgeCheck });
-  }, [path]);
+  }, [path, polls]);
   const answer = useAnswer(state, path);
   useCounted(loading, Boolean(path) && answer.value === undefined && !answer.error);
   return answer;
