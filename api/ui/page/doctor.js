@@ -11,9 +11,9 @@ import { count } from './parts/words.js';
 // recent report for all callers, and say in shared when it may change.
 const interval = (shared) => 1000 * (shared?.RefreshSeconds || 30);
 
-// useDoctor returns the doctor's latest report, and a function that requests a new one. No report
-// is available for a past point in time, or without operator:read. If wanted is false, useDoctor
-// sends no request.
+// useDoctor returns the doctor's latest report. Its function refresh starts a new examination, and
+// reload requests the servers' recent report at once. No report is available for a past point in
+// time, or without operator:read. If wanted is false, useDoctor sends no request.
 export function useDoctor(wanted = true) {
   const { at } = useHeard(moment);
   const [round, set] = useState({ fresh: false });
@@ -29,7 +29,7 @@ export function useDoctor(wanted = true) {
   }, [offered, pending, round]);
   const busy = pending && (round.fresh || !version);
   const examined = value && new Date(received - 1000 * (value.Verdict?.AgeSeconds || 0)).toISOString();
-  return { value, error, offered, busy, examined, received, refresh: () => !busy && set({ fresh: true }) };
+  return { value, error, offered, busy, examined, received, refresh: () => !busy && set({ fresh: true }), reload: () => !busy && set({ fresh: false }) };
 }
 
 // causesOf returns the findings, grouped by cause.

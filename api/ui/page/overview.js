@@ -5,7 +5,7 @@
 import { connection } from './parts/agent.js';
 import { useDoubt } from './parts/connection.js';
 import { Finding, Findings, Notes, causesOf, useDoctor } from './doctor.js';
-import { html } from './parts/html.js';
+import { html, useEffect } from './parts/html.js';
 import { moment, useHeard, useLive, useRead } from './parts/live.js';
 import { Cards, Links, Problem, Status, none } from './parts/parts.js';
 import { link } from './parts/route.js';
@@ -26,21 +26,41 @@ const of = (part, whole) => `${part.toLocaleString('en')} of ${whole.toLocaleStr
 
 const levels = { error: 'critical', warning: 'warning', ok: 'passing' }; // the others have a neutral icon
 
+const isAlarm = (verdict) => ['error', 'warning'].includes(verdict?.Level);
+
+// problemsOf returns a string that differs between two overviews with different problems.
+const problemsOf = (o) => JSON.stringify([o.Totals.Attention, o.Totals.Failing, o.Servers, o.Clients, o.Held, (o.Removed || []).filter((s) => s.Failed).length]);
+
 // useVerdict returns the agent's overall assessment of the datacenter. It requests the assessment
-// again whenever a new overview or a new report of the doctor arrives.
+// again whenever a new overview or a new report of the doctor arrives. The response can be delayed
+// while the doctor runs. Until it arrives, a verdict on other problems is kept only if it is an alarm.
 function useVerdict(live, doctor) {
   const { value, error } = useRead(live.value && '/v1/health/overview?verdict&stale', `${live.received} ${doctor.received}`);
-  const outdated = value?.Verdict?.Level === 'ok' && value.Totals.Attention !== live.value?.Totals.Attention; // the next verdict can be delayed while the doctor runs
-  return error || outdated ? undefined : value?.Verdict;
+  return value && !error && (isAlarm(value.Verdict) || problemsOf(value) === problemsOf(live.value)) ? value.Verdict : undefined;
+}
+
+// useAgreed returns the verdict, unless it reassures the user although the doctor's report shows a
+// fault. The two can come from different examinations, and either can be the newer one. If they
+// disagree, useAgreed requests the report again, which in turn renews the verdict.
+function useAgreed(verdict, doctor) {
+  const causes = causesOf(doctor);
+  const contradicted = !isAlarm(verdict) && causes.some((f) => f.Urgent || (verdict?.Level === 'ok' && !f.Deliberate));
+  const unexplained = verdict?.Entries.filter((e) => e.Examined).length !== causes.filter((f) => f.Urgent).length;
+  const disputed = doctor.value && (contradicted || unexplained) && verdict?.Headline;
+  useEffect(() => {
+    if (disputed) doctor.reload();
+  }, [disputed]);
+  return contradicted ? undefined : verdict;
 }
 
 // headlineOf returns the level and the text of the headline. If the page may be out of date, a known
 // problem is still shown, but an all-clear is not.
-function headlineOf({ leaderless, doubt, report, verdict }) {
+function headlineOf({ leaderless, doubt, error, report, verdict }) {
   if (doubt && connection.lost) return ['unknown', 'The agent does not respond'];
+  if (doubt && connection.unavailable) return ['error', doubt];
   if (leaderless) return ['error', 'The cluster has no leader'];
+  if (error || (doubt && !isAlarm(verdict))) return ['unknown', 'The current state is unknown'];
   if (!report) return [null, 'Overview'];
-  if (doubt && !['error', 'warning'].includes(verdict?.Level)) return ['unknown', 'The current state is unknown'];
   return verdict ? [verdict.Level, verdict.Headline] : [null, 'Examining the datacenter…'];
 }
 
@@ -85,15 +105,16 @@ export function Overview() {
   const { value, error } = live;
   const { at } = useHeard(moment);
   const leaderless = !useHeard(connection).leader && !at;
-  const doubt = Boolean(useDoubt()) && !at;
+  const reason = useDoubt();
+  const doubt = !at && reason;
   const doctor = useDoctor();
   const report = value?.Totals.Nodes > 0 && value;
-  const verdict = useVerdict(live, doctor);
+  const verdict = useAgreed(useVerdict(live, doctor), doctor);
   const findings = causesOf(doctor).filter((f) => f.Urgent || !(report && !error && isInReport(f)));
   const faults = findings.filter((f) => f.Urgent).sort((a, b) => isQuorumLoss(b) - isQuorumLoss(a));
   const removed = (report?.Removed || []).filter((s) => !faults.some((f) => f.Services?.includes(s.Service)));
   return html`<header class="head"><a class="back" href=${link('services')}>All services</a>
-      <${Headline} leaderless=${leaderless} doubt=${doubt} report=${!error && report} verdict=${verdict} />
+      <${Headline} leaderless=${leaderless} doubt=${doubt} error=${error} report=${report} verdict=${verdict} />
       ${value && html`<p class="quiet">${report ? `${doubt ? 'Last known: ' : ''}${totals(report)}` : none('services', { hidden: value.Restricted })}</p>`}<${Examined} doctor=${doctor} verdict=${verdict} doubt=${doubt} /></header>
     <${Problem} error=${error} />
     ${report && (leaderless || error) && html`<p class="problem" role="status">This is the last known state. Later failures and recoveries are missing.</p>`}
