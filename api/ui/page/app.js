@@ -12,7 +12,7 @@ import { User } from './parts/authors.js';
 import { Bridges } from './bridges.js';
 import { CacheNotices } from './cache.js';
 import { Nodes } from './nodes.js';
-import { NoHistory, Past } from './past.js';
+import { NoHistory, OutOfHistory, Past } from './past.js';
 import { Queries } from './queries.js';
 import { Servers } from './servers.js';
 import { Services } from './services.js';
@@ -36,7 +36,8 @@ function LoginNotice() {
 function App() {
   const { view, name, query, home } = useRoute();
   useHeard(connection); // the views' messages depend on the default ACL policy
-  const summary = useLive((view === 'services' || view === 'nodes') && '/v1/health/summary');
+  const { at, refusal } = useHeard(moment);
+  const summary = useLive((view === 'services' || view === 'nodes') && !refusal && '/v1/health/summary');
   const [agent, know] = useState({});
   useEffect(() => {
     self.then(know);
@@ -60,7 +61,8 @@ function App() {
     ${view !== 'access' && html`<${LoginNotice} />`}
     ${!remote && html`<${CacheNotices} />`}
     <${Results} />
-    <${Main}>${moment.at && !withHistory.includes(view) ? html`<${NoHistory} what=${`The ${title} view`} />`
+    <${Main}>${at && !withHistory.includes(view) ? html`<${NoHistory} what=${`The ${title} view`} />`
+    : refusal ? html`<${OutOfHistory} refusal=${refusal} />`
     : html`<${View} key=${view} name=${name} query=${query} home=${home} summary=${summary} own=${remote ? undefined : agent.Config?.NodeName} />`}<//>
     <${Question} />`;
 }

@@ -4,22 +4,30 @@ import { read } from './parts/agent.js';
 import { ChangedLines } from './parts/conflict.js';
 import { html, useEffect, useRef, useState } from './parts/html.js';
 import { keyPath, replaceValue } from './parts/kv.js';
-import { moment, purgeCheck, show, useHeard, useRead } from './parts/live.js';
+import { moment, purgeCheck, refusalOf, show, useHeard, useRead } from './parts/live.js';
 import { Problem, confirm, useWork } from './parts/parts.js';
 import { asText, fromBase64, jsonWarning } from './parts/value.js';
-import { When, span, stamp, useNow } from './parts/words.js';
+import { When, stamp, useNow } from './parts/words.js';
 import { Author } from './parts/authors.js';
 
 const dragPause = 150; // milliseconds for which the slider must rest; browsers limit changes of the URL
 
 const hour = 3_600_000;
+const limitTimeout = 3_000;
 
-// oldest returns the earliest time for which the servers have history. It requests an earlier time,
-// and takes the timestamp from the error message. If the error has no timestamp, it returns one
-// hour ago.
-async function oldest() {
-  const { message = '' } = await read('/v1/kv/?keys&separator=/&stale&at=1970-01-01T00:00:01Z').catch((error) => error);
-  return Date.parse(message.match(/2\d{3}-\d\d-\d\dT[\d:.]+Z/)?.[0]) || Date.now() - hour;
+// limitBeyond requests an impossible time, and returns the limit that the servers' refusal names. It
+// returns undefined after any other response.
+const limitBeyond = async (time) => refusalOf(await read(`/v1/catalog/nodes?stale&at=${time}`, { signal: AbortSignal.timeout(limitTimeout) }).catch((error) => error))?.limit;
+
+// latest returns the current time on the servers' clock. The browser's clock may be wrong, and is
+// only the fallback.
+const latest = async () => await limitBeyond('9999-01-01T00:00:00Z') || Date.now();
+
+// historyRange returns the times for which the servers have history. It leaves a second of margin at
+// the beginning, because the servers keep discarding their oldest history.
+async function historyRange() {
+  const [oldest, to] = await Promise.all([limitBeyond('1970-01-01T00:00:01Z'), latest()]);
+  return { from: oldest ? Math.min(oldest + 1000, to) : to - hour, to };
 }
 
 const BackToLive = () => html`<button type="button" onClick=${() => show(null)}>Back to live</button>`;
@@ -28,20 +36,25 @@ const BackToLive = () => html`<button type="button" onClick=${() => show(null)}>
 export const NoHistory = ({ what }) => html`<div class="page"><header class="head"><h1>${what} has no history</h1>
   <p class="quiet">The servers keep the history of services, nodes and KV keys only.</p><div class="buttons"><${BackToLive} /></div></header></div>`;
 
+// OutOfHistory takes the place of a view if the servers have refused the selected time.
+export const OutOfHistory = ({ refusal: { at, future, limit } }) => html`<div class="page"><header class="head"><h1>No history for ${stamp(at)}</h1>
+  <p class="quiet">${future ? `That time is in the future. The servers' clock showed ${stamp(limit)}.` : `That time is too long ago. The servers' history begins at ${stamp(limit)}.`}</p>
+  <div class="buttons"><button type="button" onClick=${async () => show((await historyRange())[future ? 'to' : 'from'])}>Show the ${future ? 'latest' : 'earliest'} time</button><${BackToLive} /></div></header></div>`;
+
 // Past selects a point in time. It begins with the current time, which freezes the page.
 export function Past() {
-  const { at } = useHeard(moment);
-  return at ? html`<${TimeSelector} at=${at} />` : html`<button type="button" class="plain" onClick=${() => show(Date.now())}>History</button>`;
+  const { at, refusal } = useHeard(moment);
+  return at ? html`<${TimeSelector} at=${at} refused=${Boolean(refusal)} />` : html`<button type="button" class="plain" onClick=${async () => show(await latest())}>History</button>`;
 }
 
-function TimeSelector({ at }) {
+function TimeSelector({ at, refused }) {
   const [range, setRange] = useState(null);
   const [typed, type] = useState(null);
   const [dragged, drag] = useState(null);
   const field = useRef();
   useEffect(() => {
-    oldest().then((from) => setRange({ from: Math.min(from + 1000, Date.now()), to: Date.now() }));
-  }, []);
+    historyRange().then(setRange);
+  }, [refused]);
   useEffect(() => {
     if (!dragged) return undefined;
     const timer = setTimeout(() => {
@@ -54,7 +67,7 @@ function TimeSelector({ at }) {
     event.preventDefault();
     const text = field.current.value.trim();
     const time = /^\d{4}-\d\d-\d\d[ T]\d\d:\d\d/.test(text) && Date.parse(text.replace(' ', 'T'));
-    if (time > 0 && time <= Date.now()) {
+    if (time > 0) {
       show(time);
       type(null);
     } else {
@@ -69,8 +82,8 @@ function TimeSelector({ at }) {
   return html`<form class="past" aria-label="Point-in-time view" onSubmit=${submit}>
     <label>As of <input name="at" ref=${field} spellcheck=${false} autocomplete="off" enterkeyhint="go" title="Type a local time, and press Enter" value=${typed ?? stamp(at)}
       onInput=${(e) => enter(e.target.value)} onBlur=${() => enter(null)} /></label>
-    ${range && html`<input type="range" aria-label="Point in time" min=${Math.min(range.from, at)} max=${Math.max(range.to, at)} step="any" value=${dragged || at}
-      aria-valuetext=${`${span(Date.now() - at)} ago`} onInput=${(e) => drag(Math.round(e.target.value))} />`}
+    ${range && html`<input type="range" aria-label="Point in time" min=${refused ? range.from : Math.min(range.from, at)} max=${refused ? range.to : Math.max(range.to, at)} step="any" value=${dragged || at}
+      aria-valuetext=${stamp(at)} onInput=${(e) => drag(Math.round(e.target.value))} />`}
     <${BackToLive} /></form>`;
 }
 

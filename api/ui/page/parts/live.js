@@ -12,27 +12,39 @@ const retry = 2_000;
 const slowRetry = 10_000; // after a denial, and at most between the attempts of useRead
 const minInterval = 1_000; // minimum milliseconds between requests, however often the data changes
 const pollInterval = 2_000; // milliseconds between requests while another window has the turn
-const clockSkew = 60_000; // how far the clock of the user who shared a link may be ahead
 
 // purgeCheck is the interval at which a displayed old value is read again. A purge changes no index,
 // so nothing else would reveal it.
 export const purgeCheck = 3_000;
 
-// selectedTime returns the past point in time that the URL names, or null.
+// selectedTime returns the point in time that the URL names, or null. Only the servers can tell
+// whether that time is in the past, because the browser's clock may be wrong.
 function selectedTime() {
   const at = Date.parse(urlFilter('at')[0]);
-  return at > 0 && at < Date.now() + clockSkew ? at : null;
+  return at > 0 ? at : null;
 }
 
 // moment.at is the past point in time that the user has selected, or null for live data.
-export const moment = { at: selectedTime(), heard: new Set() };
+// moment.refusal is set if the servers have no history for that time; see refusalOf.
+export const moment = { at: selectedTime(), refusal: null, heard: new Set() };
 
 window.addEventListener('hashchange', () => {
   const at = selectedTime();
-  if (at === moment.at) return;
-  moment.at = at;
-  moment.heard.forEach((listener) => listener());
+  if (at !== moment.at) setMoment(at, null);
 });
+
+function setMoment(at, refusal) {
+  Object.assign(moment, { at, refusal });
+  moment.heard.forEach((listener) => listener());
+}
+
+// refusalOf returns {at, future, limit} if an error says that the servers have no history for the
+// time at, and otherwise null. limit is the servers' current time if at is in the future, and
+// otherwise the beginning of their history.
+export function refusalOf({ message = '' }) {
+  const [, at, cause, limit] = message.match(/(\d{4}-[\dT:.-]+Z) is (too far back|in the future): .*?(\d{4}-[\dT:.-]+Z)/) || [];
+  return at ? { at: Date.parse(at), future: cause === 'in the future', limit: Date.parse(limit) } : null;
+}
 
 // show selects a point in time, or live data for null.
 export const show = (at) => urlFilter('at')[1](at ? new Date(at).toISOString() : '');
@@ -79,6 +91,8 @@ export function keep(ask, fail, { every = minInterval, timeout = silence } = {})
       } catch (thrown) {
         const error = signal.aborted ? signal.reason : thrown;
         pause = error.status === 403 ? slowRetry : isTransient(error) ? retry : Math.max(every, retry);
+        const refusal = refusalOf(error);
+        if (refusal?.at === moment.at) setMoment(moment.at, refusal);
         if (!over && (!signal.aborted || error instanceof Failure)) fail(error);
       }
       clearTimeout(timer);
