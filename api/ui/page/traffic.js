@@ -11,6 +11,8 @@ import { count } from './parts/words.js';
 
 const selectors = [['Tag', 'Tag'], ['Node', 'Node'], ['ServiceID', 'Instance ID']];
 
+const canaryTag = 'canary';
+
 const previewPause = 300; // milliseconds between previews while typing
 
 export const zoneOf = (e) => e.Service.Locality?.Zone || e.Node.Locality?.Zone;
@@ -107,18 +109,39 @@ export function Traffic({ traffic: { service, policy, error, denied }, entries, 
 // sort order. The agent chooses the positions of all other rules.
 const isPlaced = (rule) => rule.place === placeOf(rule);
 
+// restoreUnit returns a stored rule in the form in which it is edited. The servers store 0% as weight
+// 0, and a number in the wrong unit can give instances many times the intended traffic. A rule for
+// the tag "canary" becomes a percentage again. For any other rule with 0, the user must choose.
+function restoreUnit(rule) {
+  if (!drains(rule)) return rule;
+  const { Weight, ...selected } = rule;
+  return sameName(rule.Tag || '', canaryTag) ? { ...selected, Percent: 0 } : { ...rule, unitless: true };
+}
+
 const draftOf = (policy) => ({
   index: policy?.ModifyIndex || 0, base: describe(policy, [], '\n'),
-  rules: (policy?.Weights || []).map((r) => ({ ...r, place: placeOf(r) })), percent: policy?.MinHealthyPercent || 0,
+  rules: (policy?.Weights || []).map((r) => ({ ...restoreUnit(r), place: placeOf(r) })), percent: policy?.MinHealthyPercent || 0,
   preferZone: Boolean(policy?.PreferZone), overload: policy?.MaxOverloadPercent || '', meta: policy?.WeightMeta || '', tag: policy?.WeightTag || '',
 });
 
 // editOf returns the request for the preview of a draft. It omits rules without a number. It also
 // omits shadowed rules, because the agent would let such a rule replace the earlier one.
 function editOf(draft) {
-  const rules = (placed) => draft.rules.filter((r, i) => shadowOf(draft.rules, i) < 0 && isPlaced(r) === placed && r[unitOf(r)] !== '').map(({ place, ...r }) => ({ ...r, [unitOf(r)]: Number(r[unitOf(r)]) }));
+  const rules = (placed) => draft.rules.filter((r, i) => shadowOf(draft.rules, i) < 0 && isPlaced(r) === placed && r[unitOf(r)] !== '').map(({ place, unitless, ...r }) => ({ ...r, [unitOf(r)]: Number(r[unitOf(r)]) }));
   const zones = draft.preferZone && { PreferZone: true, MaxOverloadPercent: Number(draft.overload) };
   return { Policy: { Weights: rules(true), MinHealthyPercent: Number(draft.percent), ...zones, WeightMeta: draft.meta, WeightTag: draft.tag }, Set: rules(false) };
+}
+
+// warnOfIdleRules adds a warning to a preview for each new or changed rule that applies to none of the
+// entries. Such a rule may be mistyped, but may also be meant for instances that register later.
+function warnOfIdleRules(effect, policy, entries) {
+  if (entries.length === 0 && effect.After.Instances.length > 0) return effect; // the entries have not arrived
+  const rules = effect.Policy.Weights || [];
+  const applied = new Set(entries.map((e) => ruleOf(rules, e)));
+  const stored = new Set(policy?.Weights?.map((r) => JSON.stringify(r)));
+  const idle = rules.filter((r, i) => targetOf(r) && !applied.has(i) && !stored.has(JSON.stringify(r)));
+  const problem = (r) => (entries.some((e) => ruleOf([r], e) === 0) ? 'applies to no instance, because earlier rules come first' : 'matches no instance at present');
+  return { ...effect, Warnings: [...effect.Warnings, ...idle.map((r) => `The rule “${targetOf(r)}” ${problem(r)}.`)] };
 }
 
 // Editor saves a policy only if it has not changed since editing began. version changes with the instances.
@@ -142,10 +165,11 @@ function Editor({ service, policy, entries, version, onEnd }) {
     target.value = '';
     if (e) add({ Node: e.Node.Node, ServiceID: e.Service.ID, Weight: (!policy?.Weights.some((r) => r.Percent) && e.Service.Weights.Passing) || 1 });
   };
+  const amend = (previewed) => warnOfIdleRules(previewed, policy, entries);
   const submit = (event) => {
     event.preventDefault();
     run(async () => {
-      if (!await save(service, draft.index, edit)) return;
+      if (!await save(service, draft.index, edit, undefined, amend)) return;
       forget();
       onEnd();
     });
@@ -155,7 +179,7 @@ function Editor({ service, policy, entries, version, onEnd }) {
       ${' '}New rules are saved in this order: weights of 0 for an ID, node or tag, then other rules by instance, by node and by tag.</p>
     ${conflict && html`<${Conflict} before=${draft.base} after=${now} onKeep=${() => write({ index, base: now })}>The policy was modified while you were editing it.<//>`}
     <div class="inline">
-      <button type="button" onClick=${() => add({ Tag: 'canary', Percent: 5 }, afterSelective)}>Add canary</button>
+      <button type="button" onClick=${() => add({ Tag: canaryTag, Percent: 5 }, afterSelective)}>Add canary</button>
       <button type="button" onClick=${() => add({ Weight: '' }, afterSelective)}>Add rule</button>
       <select aria-label="Add a rule for an instance" onChange=${addInstance}><option value="">Add for an instance…</option>
         ${entries.map((e) => html`<option key=${e.key} value=${e.key}>${e.Service.ID} on ${e.Node.Node}</option>`)}</select>
@@ -171,7 +195,7 @@ function Editor({ service, policy, entries, version, onEnd }) {
       <input name="WeightMeta" placeholder="none" spellcheck=${false} autocapitalize="off" value=${draft.meta} onInput=${(e) => write({ meta: e.target.value })} /></label>
       <label>Tag prefix for weights (Traefik)
         <input name="WeightTag" placeholder="none" spellcheck=${false} autocapitalize="off" value=${draft.tag} onInput=${(e) => write({ tag: e.target.value })} /></label></div>
-    ${effect && !rejection && html`<h2>Preview</h2><p class="quiet result">Traffic policy: ${describe(effect.Policy, entries)}.</p><${Effect} of=${effect} />`}
+    ${effect && !rejection && html`<h2>Preview</h2><p class="quiet result">Traffic policy: ${describe(effect.Policy, entries)}.</p><${Effect} of=${amend(effect)} />`}
     <${Problem} error=${rejection || error} />
     <div class="buttons"><button class="primary" disabled=${busy || conflict}>Save</button><button type="button" onClick=${async () => await giveUp() && onEnd()}>Cancel</button></div>
   </form>`;
@@ -181,15 +205,16 @@ function Rule({ rules, at, matches, onChange }) {
   const rule = rules[at];
   const shadow = shadowOf(rules, at);
   const field = (name) => ({ name, value: rule[name] ?? '', onInput: (e) => onChange(rules.with(at, { ...rule, [name]: e.target.value })) });
-  const switchUnit = () => {
-    const { Weight, Percent, ...selected } = rule;
-    onChange(rules.with(at, unitOf(rule) === 'Percent' ? { ...selected, Weight: Percent } : { ...selected, Percent: Weight }));
+  const unitButton = (unit) => {
+    const { Weight, Percent, unitless, ...selected } = rule;
+    return html`<button type="button" onClick=${() => onChange(rules.with(at, { ...selected, [unit]: Percent ?? Weight }))}>${unit === 'Weight' ? 'Use a weight' : 'Use a percentage'}</button>`;
   };
   return html`<div class="inline rule" role="group" aria-label=${`Rule ${at + 1}`}>
     ${selectors.map(([name, label]) => html`<label key=${name}>${label} <input placeholder="any" spellcheck=${false} autocapitalize="off" ...${field(name)} /></label>`)}
-    ${unitOf(rule) === 'Percent' ? html`<label>Percent <input type="number" required min="0" max="100" step="0.01" ...${field('Percent')} /></label>`
+    ${rule.unitless ? html`<span>No traffic</span>`
+    : unitOf(rule) === 'Percent' ? html`<label>Percent <input type="number" required min="0" max="100" step="0.01" ...${field('Percent')} /></label>`
     : html`<label>Weight <input type="number" required min="0" max="65535" ...${field('Weight')} /></label>`}
-    <button type="button" onClick=${switchUnit}>${unitOf(rule) === 'Percent' ? 'Use a weight' : 'Use a percentage'}</button>
+    ${unitButton(unitOf(rule) === 'Percent' ? 'Weight' : 'Percent')}${rule.unitless && unitButton('Weight')}
     <button type="button" disabled=${at === 0 || !isPlaced(rule)} onClick=${() => onChange(rules.toSpliced(at - 1, 2, rule, rules[at - 1]))}>Up</button>
     <button type="button" onClick=${() => onChange(rules.toSpliced(at, 1))}>Remove</button>
     ${shadow < 0 ? html`<span class="quiet">${count(matches, 'instance')}</span>` : html`<span class="warning">Will not be saved, because rule ${shadow + 1} selects the same instances.</span>`}

@@ -60,6 +60,8 @@ func TestPage(t *testing.T) {
 	b.run(t, "wrong clock", func(t *testing.T) { useHistoryWithWrongClock(t, b) })
 	b.run(t, "time without history", func(t *testing.T) { leaveHistory(t, b) })
 	b.run(t, "past drain", func(t *testing.T) { showPastDrain(t, b) })
+	b.run(t, "resumed canary", func(t *testing.T) { resumeCanary(t, b) })
+	b.run(t, "idle rule", func(t *testing.T) { warnOfIdleRule(t, b) })
 	b.run(t, "dead leader", func(t *testing.T) { readDeadLeader(t, b) })
 	b.run(t, "verdict", func(t *testing.T) { readVerdict(t, b) })
 	b.run(t, "unsynced host", func(t *testing.T) { readUnsynced(t, b) })

@@ -42,9 +42,9 @@ function questionFor({ Before, After, Warnings }, usual) {
 }
 
 // save applies an edit to a service's traffic policy, provided that the policy still has the given
-// index. It resolves to false if the user cancels.
-export async function save(service, index, edit, usualQuestion) {
-  const effect = await preview(service, edit);
+// index. It resolves to false if the user cancels. amend can add warnings to the agent's preview.
+export async function save(service, index, edit, usualQuestion, amend = (effect) => effect) {
+  const effect = amend(await preview(service, edit));
   const question = questionFor(effect, usualQuestion);
   if (question && !await confirm({ ...question, detail: html`<${Effect} of=${effect} />` })) return false;
   const { Policy: p } = effect;
