@@ -48,6 +48,9 @@ func bootstrap(c *call) (any, error) {
 // writeRow applies a command that writes an ACL object, such as a policy, a role or a token. It
 // returns the object as it was stored.
 func (c *call) writeRow(cmd any) (*acl.Row, error) {
+	if err := c.addACLCondition(cmd); err != nil {
+		return nil, err
+	}
 	done, err := c.apply(c.datacenter(), cmd)
 	if err != nil {
 		return nil, err
@@ -109,6 +112,9 @@ func respell[Row any](c *call, links []acl.Link, query func(name string) any, na
 
 // deleteRow applies a command that deletes an ACL object, such as a policy, a role or a token.
 func (c *call) deleteRow(cmd any) (any, error) {
+	if err := c.addACLCondition(cmd); err != nil {
+		return nil, err
+	}
 	if _, err := c.apply(c.datacenter(), cmd); err != nil {
 		return nil, err
 	}

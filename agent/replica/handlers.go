@@ -58,6 +58,9 @@ func (s *Store) execute(ctx context.Context, r request) (state.Result, error) {
 			return h.run(s, ctx, r)
 		}
 	}
+	if scopes := state.ScopesOf(r.cmd); scopes != nil {
+		return s.proposeInScopes(ctx, r, scopes)
+	}
 	if moves := s.drainMoves(r.cmd); moves != nil {
 		return s.proposeRename(ctx, r, moves)
 	}

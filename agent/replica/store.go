@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/replica/deadline"
 	"github.com/muster-sd/muster/agent/state"
@@ -150,6 +152,8 @@ type Store struct {
 	subscriptions subscriptions
 	// renumbering is a semaphore that lets only one [Store.proposeRenumbered] run at a time.
 	renumbering chan struct{}
+	// scopes has a semaphore for each [state.Scope]; see [Store.proposeInScopes].
+	scopes [state.Scopes]*semaphore.Weighted
 }
 
 // New returns a Store that serves requests from the state machine and the Raft node in cfg.
@@ -160,6 +164,9 @@ func New(cfg Config) *Store {
 	s := &Store{Config: cfg, limits: newLimits(), answers: cache.Join(cfg.Caches, cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes)), epoch: rand.Uint64()}
 	s.subscriptions.init(cfg.Caches)
 	s.renumbering = make(chan struct{}, 1)
+	for i := range s.scopes {
+		s.scopes[i] = semaphore.NewWeighted(wholeScope)
+	}
 	s.lagging.started = time.Now()
 	s.ZooKeeperSessions = new(deadline.Tracker[znode.SessionRef])
 	s.growth.pending, s.growth.reaping.Ask = memory.NewBudget(s.nextHeadroom), s.reapAll

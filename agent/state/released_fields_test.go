@@ -17,6 +17,11 @@ import (
 var fieldsWithoutProtocol = map[string]string{
 	"command 2 Unchanged.Prefix": "all servers ignore the field before protocol 14",
 	"command 2 Unchanged.Since":  "all servers ignore the field before protocol 14",
+	"command 78 CAS":             "only the leader checks the field, before the log",
+	"command 79 CAS":             "only the leader checks the field, before the log",
+	"command 82 Replaces":        "only the leader checks the field, before the log",
+	"command 84 Replaces":        "only the leader checks the field, before the log",
+	"command 86 Replaces":        "only the leader checks the field, before the log",
 }
 
 // An older server ignores a field that it does not know, and its state then differs from that of

@@ -52,6 +52,9 @@ const (
 	Expired Code = 18
 	// Incomplete means that the servers have lost data, so a result would lack instances that may be healthy.
 	Incomplete Code = 19
+	// Mismatch means that a conditional write had no effect, because its object is no longer the
+	// version that the client has read.
+	Mismatch Code = 20
 )
 
 // TextMemoryFull is the prefix of the message of a [DiskFull] error that is caused by a lack of
