@@ -1,5 +1,6 @@
 // The bridges and their state. The API returns no credentials of a bridge.
 
+import { Command } from './parts/commands.js';
 import { html } from './parts/html.js';
 import { useLive } from './parts/live.js';
 import { Facts, Head, Problem, Rows, Search, Split, Status, byName, matches } from './parts/parts.js';
@@ -28,7 +29,8 @@ export function Bridges({ name }) {
 function Frozen({ bridges }) {
   const frozen = bridges.filter((b) => b.Frozen);
   return html`<header class="head"><h1>${count(bridges.length, 'bridge')}${frozen.length > 0 && `, ${frozen.length} frozen`}</h1>
-      <p class="quiet">A bridge publishes Kubernetes Services, or the services of ZooKeeper or etcd clients, in the catalog. To create one, run <code>muster bridge set</code>.</p></header>
+      <p class="quiet">A bridge publishes Kubernetes Services, or the services of ZooKeeper or etcd clients, in the catalog. To see how to create one, run:</p>
+      <${Command} text="muster bridge set -h" /></header>
     <ul class="cards">${frozen.map((b) => html`<li key=${b.Name}>
       <${Status} is="critical" quiet /> <a href=${link('bridges', b.Name)}>${b.Name}</a> is frozen<pre>${b.Frozen}</pre></li>`)}</ul>`;
 }

@@ -1,7 +1,8 @@
 // The DNS names of a service.
 
 import { read, remote, self } from './parts/agent.js';
-import { html, useEffect, useRef, useState } from './parts/html.js';
+import { Copyable } from './parts/commands.js';
+import { html } from './parts/html.js';
 import { useRead } from './parts/live.js';
 import { Facts } from './parts/parts.js';
 
@@ -32,29 +33,6 @@ function dnsName(service, kind, domain) {
   const label = remote?.toLowerCase();
   const reachable = !label || (isLabel(label) && (!keywords.includes(label) || (label === 'weighted' && kind === 'service')));
   return isLabel(service) && reachable && name.length <= longestName && name;
-}
-
-// Copyable shows a text with a button that copies it.
-function Copyable({ text }) {
-  const code = useRef();
-  const [copied, set] = useState(false);
-  useEffect(() => {
-    if (!copied) return undefined;
-    const timer = setTimeout(() => set(false), 2000);
-    return () => clearTimeout(timer);
-  }, [copied]);
-  const copy = async () => {
-    try {
-      await navigator.clipboard.writeText(text);
-      set(true);
-    } catch {
-      // Over plain HTTP, browsers provide navigator.clipboard only to pages from localhost. If the
-      // older command fails too, the text stays selected, so that the user can copy it.
-      window.getSelection().selectAllChildren(code.current);
-      set(document.execCommand('copy'));
-    }
-  };
-  return html`<code ref=${code}>${text}</code> <button type="button" aria-live="polite" onClick=${copy}>${copied ? 'Copied' : 'Copy'}<span class="unseen"> ${text}</span></button>`;
 }
 
 // DNSNames shows the names under which the connected agent resolves a service. It shows nothing if
