@@ -3,7 +3,7 @@
 import { connection, dismiss, isLoggedOut, report, results } from './agent.js';
 import { html, useEffect, useLayoutEffect, useRef, useState } from './html.js';
 import { useHeard } from './live.js';
-import { go, link, loginLink } from './route.js';
+import { go, link, loginLink, urlFilter } from './route.js';
 import { serviceLabel } from './words.js';
 
 const shapes = {
@@ -33,6 +33,23 @@ const loggedOut = (effect) => html`${effect}, because you are not logged in. <a 
 
 const rowHeight = window.matchMedia('(pointer: coarse)').matches ? 44 : 34; // taller on touch screens
 
+// useScrollToResult scrolls a list to its first row when the user searches. It scrolls to the
+// selected row when that row changes, or when the search ends. The row can arrive later than its
+// link, and has the position -1 until then. Other updates of the list leave it where it is.
+function useScrollToResult(box, current, position, height) {
+  const search = `${urlFilter()[0]}${urlFilter('health')[0]}`;
+  const last = useRef({ search });
+  useLayoutEffect(() => {
+    const [list, was] = [box.current, last.current];
+    if (search !== was.search) list.scrollTop = 0;
+    const due = current !== was.current || (search !== was.search ? search === '' : was.due);
+    const ready = due && position >= 0 && list.clientHeight > 0;
+    const top = position * height;
+    if (ready && (top + height <= list.scrollTop || top >= list.scrollTop + list.clientHeight)) list.scrollTop = top - (list.clientHeight - height) / 2;
+    last.current = { search, current, due: due && !ready };
+  });
+}
+
 // Rows is a virtualized list with keyboard navigation. Each row needs a key.
 export function Rows({ rows, height = rowHeight, href, current, draw, label, attributes, onKey, tree }) {
   const box = useRef();
@@ -45,6 +62,7 @@ export function Rows({ rows, height = rowHeight, href, current, draw, label, att
     return () => observer.disconnect();
   }, []);
   useEffect(() => activate(null), [current]);
+  useScrollToResult(box, current, current ? rows.findIndex((row) => row.key === current) : -1, height);
   const wanted = active ?? current;
   const at = Math.max(0, rows.findIndex((row) => row.key === wanted));
   useLayoutEffect(() => {
@@ -209,6 +227,13 @@ export function Question() {
 // Results shows the outcomes of writes that were passed to report.
 export const Results = () => useHeard(results).list.map((r) => html`<div key=${r.text} class="notice outcome outcome-${r.level}" role=${r.level === 'done' ? 'status' : 'alert'}>
   <span>${r.text}</span><button type="button" onClick=${() => dismiss(r)}>Dismiss</button></div>`);
+
+// Action is a button that runs an async action, and shows the action's error. It stays enabled while
+// the action runs, so that the focus can return to it from a confirmation dialog.
+export function Action({ action, children, ...attributes }) {
+  const [run, busy, error] = useWork();
+  return html`<button type="button" ...${attributes} aria-disabled=${Boolean(busy)} onClick=${() => busy || run(action)}>${children}</button><${Problem} error=${error} />`;
+}
 
 // useWork returns a function that runs an async action, whether one is running, and its error. If
 // the component is gone when the action fails, the shell shows the error instead.
