@@ -1,6 +1,6 @@
 // The ACLs view: login, permission checks, and the lists of tokens, policies, roles and auth methods.
 
-import { read, remote, send, token } from './parts/agent.js';
+import { connection, read, remote, send, token } from './parts/agent.js';
 import { switchToken } from './parts/drafts.js';
 import { Form, Grant, granted, kinds } from './grants.js';
 import { html, useState } from './parts/html.js';
@@ -67,7 +67,7 @@ function Me({ me, next }) {
   };
   const own = me.value;
   if (!own && !me.error) return null;
-  return html`<header class="head"><a class="back" href=${link('access', 'tokens')}>Tokens, policies, roles and auth methods</a><h1>${own ? `Logged in as ${own.Description || own.AccessorID}` : !token.get() ? 'You are not logged in' : me.error.status === 403 ? 'Your token is not valid' : 'Your token cannot be checked now'}</h1></header>
+  return html`<header class="head"><a class="back" href=${link('access', 'tokens')}>Tokens, policies, roles and auth methods</a><h1>${own ? `Logged in as ${own.Description || own.AccessorID}` : !token.get() ? 'You are not logged in' : connection.local ? 'Your token is local to another datacenter' : me.error.status === 403 ? 'Your token is not valid in this datacenter' : 'Your token cannot be checked now'}</h1></header>
     ${token.get() && html`<${Problem} error=${me.error} /><div class="buttons"><button type="button" onClick=${() => switchToken('')}>Log out</button></div>`}
     <form class="inline" onSubmit=${logIn}>
       <label>Token <input type="password" required autocomplete="off" /></label>

@@ -28,9 +28,10 @@ const withHistory = ['services', 'nodes', 'keys'];
 
 // LoginNotice warns that ACLs may be hiding data.
 function LoginNotice() {
-  const { denies, known } = useHeard(connection);
+  const { denies, known, local } = useHeard(connection);
   if (known && (!denies || token.get())) return null;
-  return html`<p class="notice">${known ? 'You are not logged in. Only data that is readable without a token is shown.' : 'Your token has expired or was deleted.'} <a href=${loginLink()}>Log in</a></p>`;
+  const invalid = local ? `Your token is local to another datacenter, and has no effect in ${remote}.` : 'Your token has expired, was deleted, or belongs to another datacenter.';
+  return html`<p class="notice">${known ? 'You are not logged in. Only data that is readable without a token is shown.' : invalid} <a href=${loginLink()}>Log in</a></p>`;
 }
 
 function App() {
