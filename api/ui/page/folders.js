@@ -5,6 +5,7 @@ import { html } from './parts/html.js';
 import { deleteEntries, keyPath, readFolder } from './parts/kv.js';
 import { useRead } from './parts/live.js';
 import { Cards, Problem, confirm } from './parts/parts.js';
+import { useFiltered } from './parts/rights.js';
 import { go, link } from './parts/route.js';
 import { count } from './parts/words.js';
 
@@ -18,7 +19,7 @@ export async function deleteFolder(name) {
   const keys = count(entries.length, 'key');
   const text = [
     `${keys} will be deleted${entries[0].Key === name ? `, including the key ${name} itself` : ''}. Watchers will be notified.`,
-    hidden && 'The folder has other keys that your token may not read. Those keys stay.',
+    hidden && 'Any keys in the folder that you may not read are not counted, and stay.',
   ].filter(Boolean);
   const detail = locks.length > 0 && html`<p class="problem">This breaks ${count(locks.length, 'lock')}: ${locks.slice(0, shownLocks).join(', ')}${locks.length > shownLocks && ` and ${locks.length - shownLocks} more`}</p>`;
   if (!await confirm({ title: `Delete the folder ${name}?`, text, detail, button: `Delete ${keys}` })) return;
@@ -30,9 +31,12 @@ export async function deleteFolder(name) {
 
 // FolderKeys lists the keys and folders directly below a folder. version changes with any key.
 export function FolderKeys({ name, version }) {
-  const { value, error } = useRead(`${keyPath(name)}?keys&separator=/&stale`, version);
+  const answer = useRead(`${keyPath(name)}?keys&separator=/&stale`, version);
+  const { value, error } = answer;
+  const filtered = useFiltered(answer);
   const keys = (value || []).filter((key) => key !== name && key.startsWith(name));
   return html`<${Problem} error=${error} />
     <${Cards} title="Contents" most=${1000} cards=${keys.map((key) => html`<li key=${key} class="child"><a href=${link('keys', key)}>${key.slice(name.length)}</a></li>`)} />
-    ${value !== undefined && keys.length === 0 && html`<p class="quiet">${value?.includes(name) ? 'This folder is empty.' : 'This folder does not exist.'}</p>`}`;
+    ${filtered && html`<p class="quiet">${keys.length > 0 ? 'Keys that you may not read are not listed.' : 'No keys in this folder are visible with your permissions.'}</p>`}
+    ${filtered === false && keys.length === 0 && html`<p class="quiet">${value?.includes(name) ? 'This folder is empty.' : 'This folder does not exist.'}</p>`}`;
 }

@@ -1,10 +1,11 @@
 // Sessions and the keys that they hold.
 
 import { change } from './parts/agent.js';
+import { checksOf, describeLocks, fateOf } from './parts/effects.js';
 import { html } from './parts/html.js';
 import { useLive } from './parts/live.js';
-import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, missing, none, useWork } from './parts/parts.js';
-import { useDenied } from './parts/rights.js';
+import { Action, Facts, Head, Problem, Rows, Search, Split, confirm, matches, missing, none } from './parts/parts.js';
+import { useDenied, useFiltered } from './parts/rights.js';
 import { go, link, urlFilter } from './parts/route.js';
 import { Since, count } from './parts/words.js';
 
@@ -12,6 +13,7 @@ export function Sessions({ name }) {
   const [search, find] = urlFilter();
   const sessions = useLive('/v1/session/list');
   const locks = useLive('/v1/session/locks');
+  const filtered = useFiltered(locks);
   const held = (id) => (locks.value || []).filter((l) => l.Session === id);
   const rows = (sessions.value || []).map((s) => ({ ...s, key: s.ID, locks: held(s.ID) }))
     .sort((a, b) => b.locks.length - a.locks.length || (a.Name || a.ID).localeCompare(b.Name || b.ID));
@@ -26,7 +28,8 @@ export function Sessions({ name }) {
   return html`<${Split} open=${name} list=${list}>
     ${name ? sessions.value && html`<${Session} key=${name} name=${name} session=${chosen} />` : html`
       <header class="head"><h1>${count((locks.value || []).length, 'lock')}</h1><p class="quiet">A lock is a key held by a session.</p></header>
-      <${Locks} locks=${locks.value || []} sessions=${rows} />`}<//>`;
+      <${Locks} locks=${locks.value || []} sessions=${rows} />`}
+    ${filtered && (!name || chosen) && html`<p class="quiet">Locks on keys that you may not read are not listed.</p>`}<//>`;
 }
 
 const Locks = ({ locks, sessions }) => html`<ul class="instances">${locks.map((l) => {
@@ -37,24 +40,18 @@ const Locks = ({ locks, sessions }) => html`<ul class="instances">${locks.map((l
 })}</ul>`;
 
 function Session({ name, session: s }) {
-  const [run, busy, error] = useWork();
   const denied = useDenied(s && 'session', s?.Node);
   if (!s) return html`<${Head} view="sessions" kind="Session" name=${name}><p class="quiet">${missing('session', 'Session not found. It may have expired or been destroyed.')}</p><//>`;
-  const what = s.Behavior === 'delete' ? 'deleted' : 'released';
   const end = async () => {
-    const text = [s.locks.length ? `${count(s.locks.length, 'key')} will be ${what}: ${s.locks.slice(0, 10).map((l) => l.Key).join(', ')}${s.locks.length > 10 ? ', …' : ''}` : 'The session holds no locks.',
+    const text = [...await describeLocks([s]), 'Any prepared query that is bound to the session is deleted, and any check that monitors it becomes critical.',
       'Its client is not notified directly, and may act as the lock holder until it next checks.'];
-    if (await confirm({ title: `Destroy session ${s.Name || s.ID}?`, text, button: 'Destroy session' })) {
-      run(async () => {
-        await change('PUT', `/v1/session/destroy/${s.ID}`);
-        go(link('sessions'));
-      });
-    }
+    if (!await confirm({ title: `Destroy session ${s.Name || s.ID}?`, text, button: 'Destroy session' })) return;
+    await change('PUT', `/v1/session/destroy/${s.ID}`);
+    go(link('sessions'));
   };
-  return html`<${Head} view="sessions" kind="Session" name=${s.Name || s.ID}>${denied ? html`<p class="quiet">${denied}</p>` : html`<div class="buttons"><button type="button" disabled=${busy} onClick=${end}>Destroy session</button></div>`}<//>
-    <${Problem} error=${error} />
+  return html`<${Head} view="sessions" kind="Session" name=${s.Name || s.ID}>${denied ? html`<p class="quiet">${denied}</p>` : html`<div class="buttons"><${Action} action=${end}>Destroy session<//></div>`}<//>
     <${Facts} of=${[['ID', html`<code>${s.ID}</code>`], ['Node', html`<a href=${link('nodes', s.Node)}>${s.Node}</a>`],
-    ['TTL', s.TTL || 'none'], ['On invalidation', `locked keys are ${what}`],
-    ['Lock delay', `${s.LockDelay / 1e9} s`], ['Checks', [...(s.NodeChecks || []), ...(s.ServiceChecks || []).map((c) => c.ID)].join(', ')]]} />
+    ['TTL', s.TTL || 'none'], ['On invalidation', `locked keys are ${fateOf(s)}`],
+    ['Lock delay', `${s.LockDelay / 1e9} s`], ['Checks', checksOf(s).join(', ')]]} />
     <h2>${count(s.locks.length, 'lock')}</h2><${Locks} locks=${s.locks} />`;
 }

@@ -1,6 +1,6 @@
 // Permission checks, so that the UI does not offer actions that would be denied.
 
-import { read, remote, self, token } from './agent.js';
+import { mayBeFiltered, read, remote, self, token } from './agent.js';
 import { useRead } from './live.js';
 
 // useDenied returns the reason why a write to a resource would be denied, or '' if it is allowed or
@@ -15,3 +15,6 @@ export function useDenied(resource, name) {
   const why = value.By ? `policy ${value.By.Policy} has the rule ${value.By.Rule}` : 'no rule allows it';
   return `Write access denied ${token.get() ? 'for your token' : 'without a token'}: ${why}.`;
 }
+
+// useFiltered is mayBeFiltered for the result of a hook, such as useLive.
+export const useFiltered = (answer) => useRead(answer.value !== undefined && 'filtered', answer.hidden, async () => ({ value: await mayBeFiltered(answer) })).value;
