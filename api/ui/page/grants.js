@@ -1,8 +1,8 @@
 // The detail view and the edit form for a token, policy or role.
 
-import { change, name as escape, read } from './parts/agent.js';
+import { change, name as escape, readFirst, token } from './parts/agent.js';
 import { Conflict, merge } from './parts/conflict.js';
-import { useDraft, useDrafts } from './parts/drafts.js';
+import { DraftForm, useDraft, useDrafts } from './parts/drafts.js';
 import { html, useState } from './parts/html.js';
 import { Identities, withIdentities } from './parts/identities.js';
 import { useRead } from './parts/live.js';
@@ -53,7 +53,8 @@ export function Grant({ path, version, editing }) {
   }
   const warning = headers.get('X-Muster-Warning');
   const remove = async () => {
-    if (await confirm({ title: `Delete ${name}?`, text: [losses[kind]], button: 'Delete' })) {
+    const text = [losses[kind], g.SecretID && g.SecretID === token.get() && 'You are logged in with this token, and will need another one to go on.'].filter(Boolean);
+    if (await confirm({ title: `Delete ${name}?`, text, button: 'Delete' })) {
       run(async () => {
         await change('DELETE', address);
         go(link('access', kind));
@@ -81,21 +82,33 @@ export function Grant({ path, version, editing }) {
 
 const rules = 'service "web" { policy = "read" }\nkey_prefix "web/" { policy = "write" }';
 
-// Picked renders a checkbox for each policy or role.
-function Picked({ kind, field, fields, write }) {
-  const all = useRead(`/v1/acl/${kind}?stale`).value || [];
+// Picked renders a checkbox for each policy or role. It reads them again when version changes.
+function Picked({ kind, field, fields, write, version }) {
+  const all = useRead(`/v1/acl/${kind}?stale`, version).value || [];
   const has = (x) => fields[field].some((y) => y.ID === x.ID);
   const pick = (x) => write({ [field]: has(x) ? fields[field].filter((y) => y.ID !== x.ID) : [...fields[field], { ID: x.ID, Name: x.Name }] });
   return all.length > 0 && html`<fieldset><legend>${field}</legend>${all.map((x) => html`<label key=${x.ID}>
     <input type="checkbox" checked=${has(x)} onChange=${() => pick(x)} /> <span>${x.Name} <span class="quiet">${x.Description}</span></span></label>`)}</fieldset>`;
 }
 
-// inHours converts the days in a duration, such as 7d, because the API accepts no unit above hours.
-const inHours = (duration) => duration.replace(/\s/g, '').replace(/([\d.]+)d/g, (_, days) => `${days * 24}h`);
+const secondsPer = { w: 604_800, d: 86_400, h: 3600, m: 60, s: 1 };
+const longestExpiry = 36_500 * secondsPer.d;
+
+// expiryOf converts a duration such as "1w 2d" for the API, which accepts no unit above hours, and
+// takes 0 to mean that a token never expires. It throws an error if the duration is invalid.
+function expiryOf(typed) {
+  const text = typed.replace(/\s/g, '');
+  const parts = [...text.matchAll(/(\d*\.?\d+)([wdhms])/g)];
+  const seconds = parts.reduce((sum, [, number, unit]) => sum + number * secondsPer[unit], 0);
+  if (parts.map(([part]) => part).join('') !== text || seconds < secondsPer.m || seconds > longestExpiry) {
+    throw new Error(`Invalid expiry “${typed}”. Enter a duration between one minute and 100 years, such as 30m, 24h, 7d or 1w. For a token that never expires, leave the field empty.`);
+  }
+  return `${Math.round(seconds)}s`;
+}
 
 // bodies build the request body for each type from the form's fields.
 const bodies = {
-  tokens: ({ Name, Rules, ExpirationTTL, ...rest }) => withIdentities({ ...rest, ...(ExpirationTTL && { ExpirationTTL: inHours(ExpirationTTL) }) }),
+  tokens: ({ Name, Rules, ExpirationTTL, ...rest }) => withIdentities({ ...rest, ...(ExpirationTTL && { ExpirationTTL: expiryOf(ExpirationTTL) }) }),
   policies: ({ Policies, Roles, ExpirationTTL, ...rest }) => rest,
   roles: ({ Rules, Roles, ExpirationTTL, ...rest }) => withIdentities(rest),
 };
@@ -111,45 +124,68 @@ function describe(g) {
     ...lines('Node identity', g.NodeIdentities, nodeIdentity), ...lines('Templated policy', g.TemplatedPolicies, templated), g.Rules].filter(Boolean).join('\n');
 }
 
-// Form creates a token, policy or role, or updates the one with the given ID. An update applies only
-// the user's changes to the current object. If someone else has changed the object, the form first
-// shows that change.
+// findDeleted returns the ticked policies and roles that no longer exist, each with its field.
+async function findDeleted(fields) {
+  const found = await Promise.all(['Policies', 'Roles'].filter((field) => fields[field].length > 0).map(async (field) => {
+    const { value: all } = await readFirst(`/v1/acl/${field.toLowerCase()}`);
+    return fields[field].filter((x) => !all.some((y) => y.ID === x.ID)).map((x) => ({ ...x, field }));
+  }));
+  return found.flat();
+}
+
+// Form creates a token, policy or role, or updates the one with the given ID. An update uses
+// check-and-set. If someone else has changed the object, the form includes that change, and shows
+// it. If both have changed the same text, the form cannot be saved until the user has decided.
 export function Form({ kind, id = '', of }) {
-  const [{ base, ...fields }, write, forget, giveUp] = useDraft(draftID(kind, id), { ...fieldsOf(of), base: fieldsOf(of) });
-  const [conflict, showConflict] = useState(null);
-  const [run, busy, error] = useWork();
+  const [{ base, conflict, ...fields }, write, handle] = useDraft(draftID(kind, id), { ...fieldsOf(of), base: fieldsOf(of) });
+  const [listed, listAgain] = useState(0);
   const field = (key) => ({ value: fields[key], onInput: (e) => write({ [key]: e.target.value }) });
   const address = `/v1/acl/${kinds[kind]}${id && `/${escape(id)}`}`;
-  const save = (event) => {
-    event.preventDefault();
-    showConflict(null);
-    run(async () => {
-      const current = id ? fieldsOf((await read(address)).value) : base;
-      const merged = merge(base, fields, current);
-      if (describe(current) !== describe(base)) {
-        const overwritten = ['Name', 'Description', 'Rules'].filter((key) => current[key] !== base[key] && current[key] !== merged[key]);
-        write({ ...merged, base: current });
-        showConflict({ before: describe(base), after: describe(current), overwritten });
-        return;
-      }
-      // With strict, the agent refuses rules that it would ignore, such as a misspelled deny rule.
-      const saved = await change('PUT', `${address}${merged.Rules === current.Rules ? '' : '?strict'}`, bodies[kind](merged));
-      forget();
-      go(link('access', `${kind}/${saved.AccessorID || saved.ID}`));
-    });
+  const put = (index) => {
+    // With strict, the agent refuses rules that it would ignore, such as a misspelled deny rule.
+    const query = [id && `cas=${index}`, fields.Rules !== base.Rules && 'strict'].filter(Boolean).join('&');
+    return change('PUT', `${address}${query && `?${query}`}`, bodies[kind](fields));
   };
-  const leave = async () => await giveUp() && go(link('access', id ? `${kind}/${id}` : kind));
-  return html`<form class="editor" onSubmit=${save}>
+  const untickDeleted = async () => {
+    const deleted = await findDeleted(fields);
+    if (deleted.length === 0) return;
+    const existing = (from) => Object.fromEntries(['Policies', 'Roles'].map((key) => [key, from[key].filter((x) => !deleted.some((y) => y.ID === x.ID))]));
+    write({ ...existing(fields), base: { ...base, ...existing(base) } });
+    listAgain(listed + 1);
+    const names = deleted.map((x) => `the ${kinds[x.field.toLowerCase()]} “${x.Name}”`).join(' and ');
+    throw new Error(`Not saved: somebody has deleted ${names}. The form now includes that change. Review it, and save again.`);
+  };
+  const save = async (index = base.ModifyIndex) => {
+    await untickDeleted();
+    try {
+      return await put(index);
+    } catch (error) {
+      if (error.status !== 412) throw error;
+    }
+    const current = fieldsOf((await readFirst(address)).value);
+    // A secondary datacenter can still return the old version, until replication has caught up.
+    if (current.ModifyIndex === index) throw new Error(`Not saved: this ${kinds[kind]} was just modified. Save again to see the change.`);
+    if (describe(current) === describe(base)) return save(current.ModifyIndex);
+    const merged = merge(base, fields, current);
+    const contested = ['Name', 'Description', 'Rules'].filter((key) => current[key] !== base[key] && current[key] !== merged[key]);
+    write({ ...merged, base: current, conflict: { before: describe(base), after: describe(current), contested } });
+    listAgain(listed + 1);
+    return false;
+  };
+  const title = fields.Name || fields.Description || id;
+  const undecided = conflict?.contested.length > 0;
+  const leave = (saved) => go(link('access', [kind, saved ? saved.AccessorID || saved.ID : id].filter(Boolean).join('/')));
+  return html`<${DraftForm} handle=${handle} what=${`the ${kinds[kind]}${title && ` “${title}”`}`} button=${id ? 'Save' : 'Create'} save=${save} onEnd=${leave} blocked=${undecided}>
     ${kind !== 'tokens' && html`<label>Name <input required spellcheck=${false} ...${field('Name')} /></label>`}
     <label>Description <input ...${field('Description')} /></label>
     ${kind === 'tokens' && !id && html`<label>Expires after <input placeholder="A duration such as 24h or 7d; empty for no expiration" ...${field('ExpirationTTL')} /></label>`}
-    ${kind === 'policies' ? html`<label>Rules <textarea spellcheck=${false} readonly=${busy} placeholder=${rules} ...${field('Rules')}></textarea></label>`
-    : html`<${Picked} kind="policies" field="Policies" fields=${fields} write=${write} />`}
-    ${kind === 'tokens' && html`<${Picked} kind="roles" field="Roles" fields=${fields} write=${write} />`}
+    ${kind === 'policies' ? html`<label>Rules <textarea spellcheck=${false} placeholder=${rules} ...${field('Rules')}></textarea></label>`
+    : html`<${Picked} kind="policies" field="Policies" fields=${fields} write=${write} version=${listed} />`}
+    ${kind === 'tokens' && html`<${Picked} kind="roles" field="Roles" fields=${fields} write=${write} version=${listed} />`}
     ${kind !== 'policies' && html`<${Identities} fields=${fields} write=${write} />`}
-    ${conflict && html`<${Conflict} before=${conflict.before} after=${conflict.after}>Not saved: this ${kinds[kind]} was modified while you were editing it, as shown below.${' '}
-      ${conflict.overwritten.length > 0 ? `Saving again replaces the new ${conflict.overwritten.join(' and ').toLowerCase()} with your version, and keeps any other change.` : 'The form now includes that change. Review it, and save again.'}<//>`}
-    <${Problem} error=${error} />
-    <div class="buttons"><button class="primary" disabled=${busy}>${id ? 'Save' : 'Create'}</button><button type="button" onClick=${leave}>Cancel</button></div>
-  </form>`;
+    ${conflict && html`<${Conflict} before=${conflict.before} after=${conflict.after} onKeep=${undecided && (() => write({ conflict: null }))}>
+      Not saved: this ${kinds[kind]} was modified while you were editing it, as shown below.${' '}
+      ${undecided ? `The form still has your version of the ${conflict.contested.join(' and ').toLowerCase()}. If you keep your version, saving undoes the other change there, unless you repeat that change in the form.`
+    : 'The form now includes that change. Review it, and save again.'}<//>`}
+  <//>`;
 }

@@ -2,9 +2,9 @@
 
 import { change, read } from './parts/agent.js';
 import { ChangedLines, Conflict } from './parts/conflict.js';
-import { useDraft, useDrafts } from './parts/drafts.js';
+import { DraftForm, useDraft, useDrafts } from './parts/drafts.js';
 import { FolderKeys, deleteFolder } from './folders.js';
-import { html, useEffect, useMemo, useRef, useState } from './parts/html.js';
+import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from './parts/html.js';
 import { keyPath, replaceValue } from './parts/kv.js';
 import { asOf, moment, useLive, useRead } from './parts/live.js';
 import { History } from './past.js';
@@ -13,7 +13,7 @@ import { useDenied } from './parts/rights.js';
 import { go, link, urlFilter } from './parts/route.js';
 import { Source, SourceEditor } from './parts/source.js';
 import { asText, dump, fromBase64, jsonWarning, lineEnd, yamlWarning } from './parts/value.js';
-import { bytes as size, count, useNow } from './parts/words.js';
+import { bytes as size, count, span, useNow } from './parts/words.js';
 
 const shownText = 64 << 10;
 const shownBytes = 512;
@@ -21,6 +21,9 @@ const ttlPause = 5000; // milliseconds between reads of a key's remaining TTL
 
 // parentsOf returns the parent prefixes of a key.
 const parentsOf = (key) => [...key.replace(/\/$/, '').matchAll(/\//g)].map((m) => key.slice(0, m.index + 1));
+
+// newDraft returns the ID of the draft for a new key or folder. Each folder has its own drafts.
+const newDraft = (kind, below) => `new ${kind}/${below}`;
 
 // useTree returns the rows of the key tree, including the contents of expanded folders. Any KV
 // write advances the index of the blocking query on the root, which reloads the expanded folders
@@ -70,21 +73,24 @@ export function Keys({ name, query, selector }) {
     <div class="bar"><span class="quiet">${found ? count(found.length, 'key') : ''}</span>${!moment.at && html`<span class="buttons">${create('folder')}${create('key')}</span>`}</div>
     <${Rows} tree rows=${rows} current=${name} label="Keys" href=${(r) => link('keys', r.key)} onKey=${onKey}
       attributes=${(r) => ({ 'aria-level': r.level, 'aria-expanded': r.folder ? String(r.open) : null, ...(r.folder && { onClick: () => toggle(r) }) })}
-      draw=${(r) => html`<span class=${`name ${r.folder ? 'folder' : ''} ${r.open ? 'unfolded' : ''}`} style=${{ paddingLeft: `${(r.level - 1) * 16}px` }}>${r.text || '(empty)'}</span>${isDraft(`keys/${r.key}`) && html`<b class="tally">unsaved</b>`}`} />
+      draw=${(r) => html`<span class=${`name ${r.folder ? 'folder' : ''} ${r.open ? 'unfolded' : ''}`} style=${{ paddingLeft: `${(r.level - 1) * 16}px` }}>${r.text || '(empty)'}</span>${[`keys/${r.key}`, newDraft('key', r.key), newDraft('folder', r.key)].some(isDraft) && html`<b class="tally">unsaved</b>`}`} />
     ${root.value && !rows.length && html`<p class="empty">${found ? 'No matching keys.' : none('keys', root)}</p>`}
     <${Problem} error=${root.error} />`;
   const isNew = query.has('new') && !moment.at;
+  const kind = query.get('new') === 'folder' ? 'folder' : 'key';
   return html`<${Split} open=${name || isNew} list=${list}>
-    ${isNew ? html`<${NewKey} key=${query.get('new')} below=${name} folder=${query.get('new') === 'folder'} />`
+    ${isNew ? html`<${NewKey} key=${newDraft(kind, name)} below=${name} kind=${kind} />`
     : name ? html`<${Key} key=${name} name=${name} version=${root.index} />` : html`<p class="empty">Select a key to see its value.</p>`}<//>`;
 }
 
-// useTTL returns the remaining seconds of a key that has a TTL. The change stream omits the TTL.
-function useTTL(name, live) {
+// useLifetime returns the remaining seconds of a key's TTL, which the change stream omits, together
+// with the index and the flags from the same response.
+function useLifetime(name, live) {
   const ttl = useRef();
   const now = useNow(ttlPause);
-  ttl.current = useRead(live.value?.length > 0 && !moment.at && `${keyPath(name)}?stale`, `${live.index} ${ttl.current ? now : ''}`).headers?.get('X-Muster-Ttl');
-  return ttl.current;
+  const { value, headers } = useRead(live.value?.length > 0 && !moment.at && `${keyPath(name)}?stale`, `${live.index} ${ttl.current ? now : ''}`);
+  ttl.current = headers?.get('X-Muster-Ttl');
+  return { index: value?.[0].ModifyIndex, flags: value?.[0].Flags, ttl: ttl.current };
 }
 
 async function deleteKey({ Key: name, ModifyIndex, Session }) {
@@ -96,7 +102,7 @@ async function deleteKey({ Key: name, ModifyIndex, Session }) {
 // Key shows a key or a folder. A folder can have a value of its own. version changes with any key.
 function Key({ name, version }) {
   const live = useLive(keyPath(name));
-  const ttl = useTTL(name, live);
+  const lifetime = useLifetime(name, live);
   const denied = useDenied('key', name);
   const hasDraft = useDrafts()(`keys/${name}`);
   const [editing, edit] = useState(hasDraft);
@@ -104,8 +110,9 @@ function Key({ name, version }) {
   const entry = live.value?.[0];
   const known = live.value !== undefined;
   const folder = name.endsWith('/');
-  const head = (more) => html`<${Head} view="keys" kind=${folder ? 'Folder' : 'Key'} name=${name}>${more}<//><${Problem} error=${error} /><${Problem} error=${live.error} />`;
-  if (editing && !moment.at && (known || hasDraft)) return html`${head()}<${Editor} name=${name} entry=${entry} known=${known} ttl=${ttl} onEnd=${() => edit(false)} />`;
+  const unreadable = folder && !editing && live.error?.status === 403; // a token may read keys in a folder, but not the folder's own key
+  const head = (more) => html`<${Head} view="keys" kind=${folder ? 'Folder' : 'Key'} name=${name}>${more}<//><${Problem} error=${error} /><${Problem} error=${!unreadable && live.error} />`;
+  if (editing && !moment.at && (known || hasDraft)) return html`${head()}<${Editor} name=${name} entry=${entry} known=${known} lifetime=${lifetime} onEnd=${() => edit(false)} />`;
   const contents = folder && html`<${FolderKeys} name=${name} version=${version} />`;
   if (!known) return html`${head()}${contents}`;
   const history = !moment.at && html`<${History} name=${name} entry=${entry} denied=${denied} />`;
@@ -125,7 +132,7 @@ function Key({ name, version }) {
     ${contents}
     ${entry && html`<${Facts} of=${[['Size', hasValue && size(value.length)], ['Flags', entry.Flags !== 0 && entry.Flags], ['Modify index', entry.ModifyIndex], ['Create index', entry.CreateIndex],
     ['Locked by', entry.Session && html`<a href=${link('sessions', entry.Session)}>${entry.Session}</a>`],
-    ['TTL', ttl && `${ttl} s remaining`]]} />`}
+    ['TTL', lifetime.ttl && `${lifetime.ttl} s remaining`]]} />`}
     ${history}`;
 }
 
@@ -159,38 +166,39 @@ function Download({ name, value }) {
 
 // Editor saves a value only if the key has not changed since editing began. known is false while
 // the key cannot be read, in which case the editor still shows the user's draft.
-function Editor({ name, entry, known, ttl, onEnd }) {
+function Editor({ name, entry, known, lifetime, onEnd }) {
   const field = useRef();
-  const [draft, write, forget, giveUp] = useDraft(`keys/${name}`, { index: entry?.ModifyIndex || 0, base: describe(entry), ...textOf(entry) });
-  const [run, busy, error] = useWork();
+  const index = entry?.ModifyIndex || 0;
+  const seen = { index, base: describe(entry), flags: entry?.Flags };
+  const [draft, write, handle] = useDraft(`keys/${name}`, { ...seen, former: { flags: entry?.Flags }, ...textOf(entry) });
+  const { former } = draft;
   useEffect(() => {
     const page = field.current.closest('.detail');
     field.current.focus();
     return () => queueMicrotask(() => document.activeElement === document.body && page.querySelector('h1')?.focus());
   }, []);
-  const index = entry?.ModifyIndex || 0;
-  const changed = known && !busy && index !== draft.index;
-  const save = async (event) => {
-    event.preventDefault();
+  useLayoutEffect(() => { // the draft needs the flags and the TTL if the key is deleted
+    if (lifetime.index && lifetime.index !== former.index) write({ former: lifetime }, { quiet: true });
+  }, [lifetime.index]);
+  const changed = known && !handle.busy && index !== draft.index;
+  const save = async () => {
     const bytes = new TextEncoder().encode(draft.text.replaceAll('\n', draft.end));
     const [json, yaml] = [jsonWarning, yamlWarning].map((warning) => warning(fromBase64(entry?.Value), bytes));
     const detail = html`<${ChangedLines} before=${textOf(entry).text} after=${draft.text} />`;
     const text = [...json, ...yaml];
-    if (text.length > 0 && !await confirm({ title: `Save invalid ${json.length > 0 ? 'JSON' : 'YAML'}?`, text, detail, button: 'Save anyway' })) return;
-    run(async () => {
-      if (!await replaceValue(name, draft.index, bytes)) throw new Error('Not saved: the key was modified while you were editing it.');
-      forget();
-      onEnd();
-    });
+    if (text.length > 0 && !await confirm({ title: `Save invalid ${json.length > 0 ? 'JSON' : 'YAML'}?`, text, detail, button: 'Save anyway' })) return false;
+    if (!await replaceValue(name, draft.index, bytes, { former })) throw new Error('Not saved: the key was modified while you were editing it.');
+    return true;
   };
-  return html`<form class="editor" onSubmit=${save}>
-    ${changed && html`<${Conflict} before=${draft.base} after=${entry ? describe(entry) : draft.base} onKeep=${() => write({ index, base: describe(entry) })}>
-      This key was ${entry ? 'modified' : 'deleted'} while you were editing it.<//>`}
-    <${SourceEditor} field=${field} readonly=${busy} text=${draft.text} onInput=${(text) => write({ text })} />
-    ${ttl && html`<p class="quiet">This key has a TTL. Saving keeps the time at which the key expires.</p>`}
-    <${Problem} error=${error} />
-    <div class="buttons"><button class="primary" disabled=${busy || changed}>Save</button><button type="button" onClick=${async () => await giveUp() && onEnd()}>Cancel</button></div>
-  </form>`;
+  const kept = [former.flags && `the flags ${former.flags}`, former.ttl && `a TTL of ${span(former.ttl * 1000)}`].filter(Boolean).join(' and ');
+  return html`<${DraftForm} handle=${handle} what=${`the key “${name}”`} save=${save} onEnd=${onEnd} blocked=${changed}>
+    ${changed && html`<${Conflict} before=${draft.base} after=${entry ? seen.base : draft.base} onKeep=${() => write(seen)}>
+      This key was ${entry ? 'modified' : 'deleted'} while you were editing it.
+      ${entry && draft.index !== 0 && entry.Flags !== draft.flags && ` Its flags changed from ${draft.flags} to ${entry.Flags}, and saving keeps the new flags.`}<//>`}
+    <${SourceEditor} field=${field} text=${draft.text} onInput=${(text) => write({ text })} />
+    ${entry && lifetime.ttl && html`<p class="quiet">This key has a TTL. Saving keeps the time at which the key expires.</p>`}
+    ${known && !entry && html`<p class="quiet">Saving creates the key again${kept && `, with ${kept}`}.</p>`}
+  <//>`;
 }
 
 // textOf normalizes a value's line endings for a textarea, and records the original ending.
@@ -203,24 +211,16 @@ function textOf(entry) {
 const describe = (entry) => (asText(fromBase64(entry?.Value)) === null ? '(binary value)' : textOf(entry).text);
 
 // NewKey creates a key, or a folder, which is an empty key whose name ends with a slash.
-function NewKey({ below, folder }) {
-  const title = folder ? 'New folder' : 'New key';
-  const [{ key, value }, write, forget, giveUp] = useDraft(title, { key: below, value: '' });
-  const [run, busy, error] = useWork();
-  const save = (event) => {
-    event.preventDefault();
-    const name = folder && !key.endsWith('/') ? `${key}/` : key;
-    run(async () => {
-      if (!await change('PUT', `${keyPath(name)}?cas=0`, new TextEncoder().encode(value))) throw new Error(`The ${folder ? 'folder' : 'key'} ${name} already exists.`);
-      forget();
-      go(link('keys', name));
-    });
+function NewKey({ below, kind }) {
+  const [{ key, value }, write, handle] = useDraft(newDraft(kind, below), { key: below, value: '' });
+  const name = kind === 'folder' && !key.endsWith('/') ? `${key}/` : key;
+  const save = async () => {
+    if (!await change('PUT', `${keyPath(name)}?cas=0`, new TextEncoder().encode(value))) throw new Error(`The ${kind} ${name} already exists.`);
+    return name;
   };
-  return html`<header class="head"><a class="back" href=${link('keys')}>All keys</a><h1>${title}</h1></header>
-    <form class="editor" onSubmit=${save}>
+  return html`<header class="head"><a class="back" href=${link('keys')}>All keys</a><h1>New ${kind}</h1></header>
+    <${DraftForm} handle=${handle} what=${`the ${kind} “${name}”`} button="Create" save=${save} onEnd=${(created) => go(link('keys', created || below))}>
       <label>Name <input required value=${key} spellcheck=${false} autocapitalize="off" onInput=${(e) => write({ key: e.target.value })} /></label>
-      ${!folder && html`<${SourceEditor} readonly=${busy} text=${value} onInput=${(text) => write({ value: text })} />`}
-      <${Problem} error=${error} />
-      <div class="buttons"><button class="primary" disabled=${busy}>Create</button><button type="button" onClick=${async () => await giveUp() && go(link('keys', below))}>Cancel</button></div>
-    </form>`;
+      ${kind === 'key' && html`<${SourceEditor} text=${value} onInput=${(text) => write({ value: text })} />`}
+    <//>`;
 }

@@ -1,6 +1,6 @@
 // The point-in-time selector and the key history.
 
-import { read } from './parts/agent.js';
+import { read, readFirst } from './parts/agent.js';
 import { ChangedLines } from './parts/conflict.js';
 import { html, useEffect, useRef, useState } from './parts/html.js';
 import { keyPath, replaceValue } from './parts/kv.js';
@@ -100,12 +100,15 @@ export function History({ name, entry, denied }) {
   const { value: steps } = useRead(path, `${index} ${chosen} ${chosen && now}`);
   if (!steps?.[0]?.Op) return null;
   const step = steps.find((s) => s.Index === chosen);
+  const otherFlags = entry && step && step.Flags !== entry.Flags;
   const restore = async () => {
-    const text = [`The value from ${stamp(step.Time)} will be restored unless the key has been modified in the meantime.`, ...jsonWarning(fromBase64(entry?.Value), fromBase64(step.Value))];
+    const text = [`The value from ${stamp(step.Time)} will be restored unless the key has been modified in the meantime.`,
+      otherFlags && `The flags change from ${entry.Flags} to ${step.Flags}.`, !entry && 'The key gets no TTL, because the history does not record TTLs.',
+      ...jsonWarning(fromBase64(entry?.Value), fromBase64(step.Value))].filter(Boolean);
     if (!await confirm({ title: `Restore ${name}?`, text, button: 'Restore' })) return;
     run(async () => {
-      if ((await read(path)).value?.find((s) => s.Index === step.Index)?.Purged) throw new Error('Not restored: the value was purged.');
-      if (!await replaceValue(name, index, fromBase64(step.Value), step.Flags)) throw new Error('The key was modified. Review its current value and try again.');
+      if ((await readFirst(path)).value?.find((s) => s.Index === step.Index)?.Purged) throw new Error('Not restored: the value was purged.');
+      if (!await replaceValue(name, index, fromBase64(step.Value), { flags: step.Flags })) throw new Error('The key was modified. Review its current value and try again.');
       choose(null);
     });
   };
@@ -114,15 +117,17 @@ export function History({ name, entry, denied }) {
       ${done[s.Op] || s.Op} <${When} time=${s.Time} /><span class="quiet"> ${s.By && html`<${Author} of=${s.By} />`}</span></button>
     ${s === step && s.Purged && html`<p class="instance-detail quiet">This value was purged.</p>`}
     ${s === step && !s.Purged && s.Op !== 'delete' && s.Op !== 'expired' && html`<div class="instance-detail">
-      <${Difference} before=${fromBase64(s.Value)} after=${fromBase64(entry?.Value)} />
+      <${Difference} before=${fromBase64(s.Value)} after=${fromBase64(entry?.Value)} same=${!entry ? 'This value is empty, and the key does not exist now.' : otherFlags ? 'The value is the same, but the flags differ.' : 'Identical to the current value.'} />
+      ${otherFlags && html`<p class="quiet">The flags are ${s.Flags} in this version, and ${entry.Flags} now.</p>`}
       <button type="button" disabled=${busy || denied !== ''} onClick=${restore}>Restore this value</button></div>`}
   </li>`)}</ul>`;
 }
 
-function Difference({ before, after }) {
+// Difference compares two values. same is the text to show if they are equal.
+function Difference({ before, after, same }) {
   const [a, b] = [asText(before), asText(after)];
   if (a === null || b === null) return html`<p class="quiet">Binary value: ${before.length} bytes in this version, ${after.length} in the current one.</p>`;
-  if (a === b) return html`<p class="quiet">Identical to the current value.</p>`;
+  if (a === b) return html`<p class="quiet">${same}</p>`;
   return html`<${ChangedLines} before=${a} after=${b} />
     <p class="quiet">Lines marked - are from this version; lines marked + are current.</p>`;
 }

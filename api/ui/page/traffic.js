@@ -1,10 +1,10 @@
 // Weights and shares of instances, and the editor for a service's traffic policy.
 
 import { Conflict } from './parts/conflict.js';
-import { useDraft, useDrafts } from './parts/drafts.js';
+import { DraftForm, useDraft, useDrafts } from './parts/drafts.js';
 import { html, useState } from './parts/html.js';
 import { moment, useLive, usePaced, useRead } from './parts/live.js';
-import { Problem, useWork } from './parts/parts.js';
+import { Problem } from './parts/parts.js';
 import { Effect, percentage, policyPath, preview, save } from './parts/preview.js';
 import { useDenied } from './parts/rights.js';
 import { count } from './parts/words.js';
@@ -147,8 +147,7 @@ function warnOfIdleRules(effect, policy, entries) {
 // Editor saves a policy only if it has not changed since editing began. version changes with the instances.
 function Editor({ service, policy, entries, version, onEnd }) {
   const index = policy?.ModifyIndex || 0;
-  const [draft, write, forget, giveUp] = useDraft(policyPath(service), draftOf(policy));
-  const [run, busy, error] = useWork();
+  const [draft, write, handle] = useDraft(policyPath(service), draftOf(policy));
   const { rules } = draft;
   const edit = editOf(draft);
   const { value: effect, error: rejection } = useRead(service, usePaced(JSON.stringify([edit, version]), previewPause),
@@ -157,7 +156,7 @@ function Editor({ service, policy, entries, version, onEnd }) {
   const matched = entries.map((e) => ordered[ruleOf(ordered, e)]).filter(Boolean).map(placeOf);
   const matches = (place) => matched.filter((m) => m === place).length;
   const now = describe(policy, [], '\n');
-  const conflict = policy !== undefined && !busy && index !== draft.index;
+  const conflict = policy !== undefined && !handle.busy && index !== draft.index;
   const add = (rule, at = 0) => write({ rules: rules.toSpliced(at, 0, rule) });
   const afterSelective = rules.findLastIndex((r) => r.Tag || r.Node || r.ServiceID) + 1;
   const addInstance = ({ target }) => {
@@ -166,15 +165,8 @@ function Editor({ service, policy, entries, version, onEnd }) {
     if (e) add({ Node: e.Node.Node, ServiceID: e.Service.ID, Weight: (!policy?.Weights.some((r) => r.Percent) && e.Service.Weights.Passing) || 1 });
   };
   const amend = (previewed) => warnOfIdleRules(previewed, policy, entries);
-  const submit = (event) => {
-    event.preventDefault();
-    run(async () => {
-      if (!await save(service, draft.index, edit, undefined, amend)) return;
-      forget();
-      onEnd();
-    });
-  };
-  return html`<form class="policy" aria-label="Traffic policy" onSubmit=${submit}>
+  return html`<${DraftForm} class="policy" aria-label="Traffic policy" handle=${handle} what=${`the traffic policy of “${service}”`}
+    save=${() => save(service, draft.index, edit, undefined, amend)} onEnd=${onEnd} blocked=${conflict}>
     <p class="quiet">The first matching rule applies. A percentage is for its instances together, and a weight for each. 0 excludes them.
       ${' '}New rules are saved in this order: weights of 0 for an ID, node or tag, then other rules by instance, by node and by tag.</p>
     ${conflict && html`<${Conflict} before=${draft.base} after=${now} onKeep=${() => write({ index, base: now })}>The policy was modified while you were editing it.<//>`}
@@ -196,9 +188,8 @@ function Editor({ service, policy, entries, version, onEnd }) {
       <label>Tag prefix for weights (Traefik)
         <input name="WeightTag" placeholder="none" spellcheck=${false} autocapitalize="off" value=${draft.tag} onInput=${(e) => write({ tag: e.target.value })} /></label></div>
     ${effect && !rejection && html`<h2>Preview</h2><p class="quiet result">Traffic policy: ${describe(effect.Policy, entries)}.</p><${Effect} of=${amend(effect)} />`}
-    <${Problem} error=${rejection || error} />
-    <div class="buttons"><button class="primary" disabled=${busy || conflict}>Save</button><button type="button" onClick=${async () => await giveUp() && onEnd()}>Cancel</button></div>
-  </form>`;
+    <${Problem} error=${rejection?.message !== handle.error?.message && rejection} />
+  <//>`;
 }
 
 function Rule({ rules, at, matches, onChange }) {

@@ -1,6 +1,6 @@
 // Writes to the KV store. All of them use check-and-set.
 
-import { change, name as escape, read } from './agent.js';
+import { change, mayBeFiltered, name as escape, readFirst } from './agent.js';
 
 const keysPerTransaction = 100; // the agent allows 128 operations
 
@@ -8,18 +8,19 @@ export const keyPath = (name) => `/v1/kv/${escape(name)}`;
 
 // replaceValue sets a key's value, provided that the key still has the given index. It resolves to
 // false otherwise. A plain write would reset the key's flags and remove its TTL, so replaceValue
-// sends the remaining TTL again, and also the current flags unless flags is given.
-export async function replaceValue(name, index, bytes, flags) {
-  const { value, headers } = await read(keyPath(name));
+// sends the current flags and the remaining TTL again. If the key does not exist, it gets the flags
+// and the TTL in seconds from the option former. The option flags takes precedence over both.
+export async function replaceValue(name, index, bytes, { flags, former = {} }) {
+  const { value, headers } = await readFirst(keyPath(name));
   const entry = value?.find((e) => e.Key === name); // a read of "/a" can return "a"
-  const ttl = entry && headers.get('X-Muster-Ttl');
-  return change('PUT', `${keyPath(name)}?cas=${index}&flags=${flags ?? entry?.Flags ?? 0}${ttl ? `&ttl=${ttl}s` : ''}`, bytes);
+  const kept = entry ? { flags: entry.Flags, ttl: headers.get('X-Muster-Ttl') } : former;
+  return change('PUT', `${keyPath(name)}?cas=${index}&flags=${flags ?? kept.flags ?? 0}${kept.ttl ? `&ttl=${kept.ttl}s` : ''}`, bytes);
 }
 
-// readFolder returns the entries whose keys begin with prefix, and whether ACLs hide any others.
+// readFolder returns the entries whose keys begin with prefix, and whether ACLs may hide any others.
 export async function readFolder(prefix) {
-  const { value, hidden } = await read(`${keyPath(prefix)}?recurse`);
-  return { entries: (value || []).filter((e) => e.Key.startsWith(prefix)), hidden };
+  const answer = await readFirst(`${keyPath(prefix)}?recurse`);
+  return { entries: (answer.value || []).filter((e) => e.Key.startsWith(prefix)), hidden: await mayBeFiltered(answer) };
 }
 
 // deleteEntries deletes exactly the given entries. A recursive deletion would also remove keys that

@@ -12,7 +12,9 @@ export const percentage = (share) => share.toLocaleString('en', { style: 'percen
 
 export const policyPath = (service) => `/v1/traffic/${escape(service)}`;
 
-export const preview = async (service, edit, signal) => decode(await (await send('POST', `/v1/traffic-preview/${escape(service)}`, { body: edit, signal })).text());
+const previewPath = (service) => `/v1/traffic-preview/${escape(service)}`;
+
+export const preview = async (service, edit, signal) => decode(await (await send('POST', previewPath(service), { body: edit, signal })).text());
 
 const shareText = (s) => (s.Reason === 'drained' ? 'drained' : percentage(s.Share));
 
@@ -44,7 +46,7 @@ function questionFor({ Before, After, Warnings }, usual) {
 // save applies an edit to a service's traffic policy, provided that the policy still has the given
 // index. It resolves to false if the user cancels. amend can add warnings to the agent's preview.
 export async function save(service, index, edit, usualQuestion, amend = (effect) => effect) {
-  const effect = amend(await preview(service, edit));
+  const effect = amend(await change('POST', previewPath(service), edit)); // unlike preview, change has a timeout
   const question = questionFor(effect, usualQuestion);
   if (question && !await confirm({ ...question, detail: html`<${Effect} of=${effect} />` })) return false;
   const { Policy: p } = effect;

@@ -17,10 +17,10 @@ export const Source = ({ text }) => html`<pre class="value" tabindex="0" aria-la
 
 // SourceEditor is a text editor with syntax highlighting. It lays a transparent textarea over the
 // highlighted text, and the highlighted text determines the size of both.
-export function SourceEditor({ text, onInput, readonly, field }) {
+export function SourceEditor({ text, onInput, field }) {
   const lines = useLines(text);
   return html`<div class="source ${lines ? 'layered' : ''}"><div>
     ${lines && html`<pre aria-hidden="true">${lines}</pre>`}
-    <textarea ref=${field} aria-label="Value" wrap="off" spellcheck=${false} readonly=${readonly} value=${text} onInput=${(e) => onInput(e.target.value)}></textarea>
+    <textarea ref=${field} aria-label="Value" wrap="off" spellcheck=${false} value=${text} onInput=${(e) => onInput(e.target.value)}></textarea>
   </div></div>`;
 }
