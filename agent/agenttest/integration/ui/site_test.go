@@ -1,6 +1,7 @@
 package ui_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -42,6 +43,27 @@ func (s *faultySite) intercept(prefix string, serve http.HandlerFunc) {
 }
 
 func (s *faultySite) repair() { s.intercept("", s.proxy.ServeHTTP) }
+
+// heldRequests are requests that a faultySite keeps from the agent, as if the agent were frozen.
+type heldRequests struct {
+	await   func() // waits for the first request
+	release func() // passes all present and future requests to the agent
+}
+
+// hold delays the requests that match prefix, which is as for intercept.
+func (s *faultySite) hold(t *testing.T, prefix string) heldRequests {
+	var arrived atomic.Bool
+	released, release := context.WithCancel(t.Context())
+	s.intercept(prefix, func(w http.ResponseWriter, r *http.Request) {
+		arrived.Store(true)
+		<-released.Done()
+		s.proxy.ServeHTTP(w, r)
+	})
+	return heldRequests{release: release, await: func() {
+		t.Helper()
+		agenttest.Eventually(t, prefix, func() error { return integration.Check(arrived.Load(), "no such request has arrived") })
+	}}
+}
 
 func outOfOrder(w http.ResponseWriter, _ *http.Request) {
 	http.Error(w, "out of order", http.StatusInternalServerError)
