@@ -6,9 +6,13 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/integration"
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/mvcc"
 	"github.com/muster-sd/muster/kv"
@@ -114,4 +118,41 @@ func testServerThatCannotReadTheLogIsNotAdded(t *testing.T) {
 		_, _, _ = leader.Do(t.Context(), http.MethodDelete, "/v1/operator/raft/peer?id="+joiner.NodeID(), nil)
 		return errors.Join(errors.New("it has not"), joiner.ReadsLog(state.BaseVersion-1), joiner.ReadsLog(state.BaseVersion-2))
 	})
+}
+
+// The Web UI sends cas with every save, so such a write must work during an upgrade, and must not
+// end rollbacks afterwards.
+func TestConditionalWritesNeedNoNewProtocol(t *testing.T) {
+	agenttest.Virtual(t, testConditionalWritesNeedNoNewProtocol)
+}
+
+func testConditionalWritesNeedNoNewProtocol(t *testing.T) {
+	c := agenttest.StartCluster(t, 3, 0, append(integration.DefaultDeny(), agenttest.Faults(consensus.Faults{Apply: func(entries []*raft.Log) {
+		for _, e := range entries {
+			if version, _ := state.Needs(nil).Of(e.Data); e.Type == raft.LogCommand && version > state.PreviousVersion {
+				t.Errorf("a log entry of kind %d needs protocol %d", e.Data[0], version)
+			}
+		}
+	}}))...)
+	a, path := c.Followers()[0], "/v1/acl/token/"+integration.Grant(t, c.Leader(), 1, "")
+	for _, version := range []int{state.PreviousVersion, state.ProtocolVersion} {
+		if err := a.ReadsLog(version); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second) // in virtual time; gossip tells the leader
+		var token struct{ ModifyIndex uint64 }
+		if err := a.GetJSON(t.Context(), path, &token); err != nil {
+			t.Fatal(err)
+		}
+		for target, body := range map[string]string{
+			fmt.Sprint(path, "?cas=", token.ModifyIndex): fmt.Sprintf(`{"Description":"%d"}`, version),
+			"/v1/drains?cas=0":                           fmt.Sprintf(`{"Node":"n%d","Force":true}`, version),
+		} {
+			for _, want := range []int{http.StatusOK, http.StatusPreconditionFailed} {
+				if status, text, err := a.Do(t.Context(), http.MethodPut, target, strings.NewReader(body)); status != want {
+					t.Errorf("protocol %d: %s: got %d %s and %v, want %d", version, target, status, text, err, want)
+				}
+			}
+		}
+	}
 }

@@ -495,6 +495,9 @@ func expectAnswers(t *testing.T, p *proctest.Agent, want map[string]recordedAnsw
 			if path == "/v1/agent/checks" {
 				clearNewOutput(got.Body, before)
 			}
+			if path == "/v1/drains" {
+				clearNewIndexes(got.Body, before)
+			}
 			if !reflect.DeepEqual(got.Body, before) {
 				return fmt.Errorf("the answer is\n%v\nand was\n%v", got.Body, before)
 			}
@@ -525,6 +528,19 @@ func clearNewOutput(checks, recorded any) {
 		old, _ := before[id].(map[string]any)
 		if check, ok := now[id].(map[string]any); ok && old["Output"] == "" && (old["Type"] == "http" || old["Type"] == "tcp") {
 			check["Output"] = ""
+		}
+	}
+}
+
+// clearNewIndexes removes ModifyIndex from each drain that lacks the field in recorded. Releases up
+// to 0.17 did not list that field.
+func clearNewIndexes(drains, recorded any) {
+	now, _ := drains.([]any)
+	before, _ := recorded.([]any)
+	for i := range min(len(now), len(before)) {
+		old, _ := before[i].(map[string]any)
+		if drain, ok := now[i].(map[string]any); ok && old["ModifyIndex"] == nil {
+			delete(drain, "ModifyIndex")
 		}
 	}
 }
