@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -163,8 +164,16 @@ func TestConditionalDrains(t *testing.T) {
 }
 
 // slowLog keeps each write in flight for so long that concurrent requests all read the old version.
-func slowLog() agenttest.Option {
-	return agenttest.Faults(consensus.Faults{Log: func() error { time.Sleep(20 * time.Millisecond); return nil }})
+// Call begin only after the servers have started. The bootstrap holds a mutex while it writes to
+// the log, so a delay there would stop virtual time.
+func slowLog() (option agenttest.Option, begin func()) {
+	var slow atomic.Bool
+	return agenttest.Faults(consensus.Faults{Log: func() error {
+		if slow.Load() {
+			time.Sleep(20 * time.Millisecond)
+		}
+		return nil
+	}}), func() { slow.Store(true) }
 }
 
 // raceWrites sends a conditional write to each agent at once. Exactly one must succeed. request
@@ -185,7 +194,9 @@ func raceWrites(t *testing.T, agents []*agenttest.Agent, request func(i int) str
 
 func TestOneOfConcurrentConditionalWritesWins(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
-		c := agenttest.StartCluster(t, 3, 1, append(integration.DefaultDeny(), slowLog())...)
+		slow, slowDown := slowLog()
+		c := agenttest.StartCluster(t, 3, 1, append(integration.DefaultDeny(), slow)...)
+		slowDown()
 		a := c.Leader()
 		for _, o := range createACLObjects(t, a) {
 			cas := o.cas(t, a, "")
@@ -206,8 +217,10 @@ func TestOneOfConcurrentConditionalWritesWins(t *testing.T) {
 // dc2 replicates tokens, and dc3 reads them from the primary.
 func TestConditionalACLUpdatesInSecondaries(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
-		f := agenttest.StartFederation(t, 3, 1, 0, append(integration.DefaultDeny(), slowLog(),
+		slow, slowDown := slowLog()
+		f := agenttest.StartFederation(t, 3, 1, 0, append(integration.DefaultDeny(), slow,
 			agenttest.In("dc2", secondaryOfDC1(true)), agenttest.In("dc3", secondaryOfDC1(false)))...)
+		slowDown()
 		servers := []*agenttest.Agent{f[0].Servers[0], f[1].Servers[0], f[2].Servers[0]}
 		primary, secondary := servers[0], servers[1]
 		for range 20 { // so that the primary's indexes differ from those of the secondaries
