@@ -15,17 +15,17 @@ import (
 // all of it, and any other command acquires one unit.
 const wholeScope = math.MaxInt32
 
-var errScopeBusy = fmt.Errorf("%w: earlier changes of ACLs or drains did not finish within %v", consensus.ErrBusy, consensus.QueueTimeout)
-
 // proposeInScopes proposes a request that changes the given scopes. If the command has a
 // [state.Condition], it is proposed only if the condition holds, and nothing else changes those
 // scopes between the check and the log entry. Commands without a condition run concurrently.
 func (s *Store) proposeInScopes(ctx context.Context, r request, scopes []state.Scope) (state.Result, error) {
-	condition, units := state.Condition(r.cmd), int64(1)
+	// A command without a condition waits as long as it would wait in the log behind a slow entry.
+	condition, units, limit := state.Condition(r.cmd), int64(1), consensus.ApplyTimeout
 	if condition != nil {
-		units = wholeScope
+		units, limit = wholeScope, consensus.QueueTimeout
 	}
-	queued, cancel := context.WithTimeoutCause(ctx, consensus.QueueTimeout, errScopeBusy)
+	queued, cancel := context.WithTimeoutCause(ctx, limit,
+		fmt.Errorf("%w: earlier changes of ACLs or drains did not finish within %v", consensus.ErrBusy, limit))
 	defer cancel()
 	for _, scope := range scopes {
 		if s.scopes[scope].Acquire(queued, units) != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/attempt"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -66,6 +67,27 @@ func TestWaitForAScopeIsLimited(t *testing.T) {
 		began := time.Now()
 		if _, err := apply(t.Context(), s, drainOfNode("n2", new(uint64))); mvcc.CodeOf(err) != mvcc.RetryLater || time.Since(began) != consensus.QueueTimeout {
 			t.Errorf("got %v after %v, want to be told to retry after %v", err, time.Since(began), consensus.QueueTimeout)
+		}
+	})
+}
+
+func TestPlainWriteOutwaitsASlowConditionalWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlowLeader(t)
+		s.scopes[state.DrainScope].TryAcquire(wholeScope) // as a write with a condition does
+		time.AfterFunc(2*consensus.QueueTimeout, func() { s.scopes[state.DrainScope].Release(wholeScope) })
+		if _, err := apply(t.Context(), s, drainOfNode("n1", nil)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestRevocationDoesNotWaitForAConditionalWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlowLeader(t)
+		s.scopes[state.ACLScope].TryAcquire(wholeScope)
+		if _, err := apply(t.Context(), s, &acl.DeleteToken{Accessor: "00000000-0000-0000-0000-000000000050"}); mvcc.CodeOf(err) == mvcc.RetryLater {
+			t.Error(err)
 		}
 	})
 }

@@ -18,11 +18,11 @@ const (
 )
 
 // ScopesOf returns the scopes that a command can change, in ascending order. It omits commands
-// whose change no conditional command could overwrite, such as a logout: the update of a deleted
-// token fails anyway.
+// whose change no conditional command could overwrite, such as the deletion of a token: the update
+// of a deleted token fails anyway.
 func ScopesOf(cmd any) []Scope {
 	switch cmd.(type) {
-	case *acl.SetPolicy, *acl.SetRole, *acl.SetToken, *acl.DeletePolicy, *acl.DeleteRole, *acl.DeleteToken:
+	case *acl.SetPolicy, *acl.SetRole, *acl.SetToken, *acl.DeletePolicy, *acl.DeleteRole:
 		return []Scope{ACLScope}
 	case *health.SetDrain, *health.DeleteDrain:
 		return []Scope{DrainScope}
