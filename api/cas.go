@@ -12,7 +12,7 @@ import (
 // This file handles the cas parameter of ACL updates and drains. The agent first compares the
 // parameter with the current object, and then sends a condition that the leader checks atomically
 // with the write. A leader of release 0.17 ignores that condition, but the agent's comparison still
-// detects every change that was made before the request.
+// detects every change that was made before the request, if the token may read the object.
 
 // addACLCondition makes an ACL command depend on the cas parameter, if the request has one. It
 // returns an error if the object has changed, or if the command cannot have a condition.
@@ -47,7 +47,7 @@ func (c *call) addACLCondition(cmd any) error {
 // fingerprintAt returns the fingerprint of the ACL object that q selects, or an error unless the
 // object's ModifyIndex is cas. version returns both values of an object.
 func fingerprintAt[Row any](c *call, cas uint64, kind string, q any, version func(*Row) (uint64, acl.Fingerprint)) (acl.Fingerprint, error) {
-	row, err := readCurrent[*Row](c, q)
+	row, _, err := readCurrent[*Row](c, q)
 	if err != nil {
 		return "", err
 	}
@@ -66,9 +66,12 @@ func (c *call) drainCAS(target health.DrainTarget) (*uint64, error) {
 	if cas == nil {
 		return nil, err
 	}
-	drains, err := readCurrent[[]health.DrainStatus](c, &health.Drains{})
+	drains, meta, err := readCurrent[[]health.DrainStatus](c, &health.Drains{})
 	if err != nil {
 		return nil, err
+	}
+	if meta.Filtered && target.CheckCAS(0, drains) == nil {
+		return cas, nil // ACLs may have hidden the target's drain, so only the leader can decide
 	}
 	if mismatch := target.CheckCAS(*cas, drains); mismatch != nil {
 		c.auditObjects(onNode(target.Node, target.ServiceID))
@@ -83,9 +86,8 @@ func (c *call) drainCAS(target health.DrainTarget) (*uint64, error) {
 }
 
 // readCurrent runs a query in the request's datacenter, and never returns a cached result.
-func readCurrent[R any](c *call, q any) (R, error) {
-	result, _, err := apitype.Read[R](c.r.Context(), c.h.Store, mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter()}, q)
-	return result, err
+func readCurrent[R any](c *call, q any) (R, mvcc.Meta, error) {
+	return apitype.Read[R](c.r.Context(), c.h.Store, mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter()}, q)
 }
 
 // refuseMismatch returns mismatch if the caller may write the subject, and otherwise the denial

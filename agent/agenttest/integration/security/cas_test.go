@@ -160,6 +160,9 @@ func TestConditionalDrains(t *testing.T) {
 		if body := expectOnce(t, a, drain, 412, "already drained"); strings.Contains(body, "n1") {
 			t.Errorf("the error names a node that the token may not read: %s", body)
 		}
+		end := "DELETE /v1/drains?service=web&id=web-1&token=" + deployer + "&"
+		expectOnce(t, a, end+"cas=1", 412, "has changed")
+		expectOnce(t, a, end+drainCAS(t, a, ""), 200, `"Changed":true`)
 	})
 }
 
