@@ -28,9 +28,9 @@ export const granted = (g) => [
   ...(g.TemplatedPolicies || []).map(templated),
 ].join(', ');
 
-const templated = (t) => `${t.TemplateName} ${t.TemplateVariables?.Name || ''}`.trim();
-
-const serviceIdentity = (s) => `${s.ServiceName}${s.Datacenters ? ` (${s.Datacenters.join(', ')})` : ''}`;
+const onlyIn = ({ Datacenters }) => (Datacenters?.length ? ` (${Datacenters.join(', ')})` : '');
+const templated = (t) => `${t.TemplateName} ${t.TemplateVariables?.Name || ''}`.trim() + onlyIn(t);
+const serviceIdentity = (s) => s.ServiceName + onlyIn(s);
 const nodeIdentity = (n) => `${n.NodeName} (${n.Datacenter})`;
 
 const draftID = (kind, id) => `access/${kind}/${id}`;

@@ -76,6 +76,21 @@ func keepIdentityRevoked(t *testing.T, b *browser) {
 	}
 }
 
+// keepTemplateRestricted limits a templated policy to one datacenter while the role's form is open.
+func keepTemplateRestricted(t *testing.T, b *browser) {
+	const role = `{"Name": "crew", "TemplatedPolicies": [{"TemplateName": "builtin/service", "TemplateVariables": {"Name": "web"}, "Datacenters": [%s]}]}`
+	a := startAsManager(t, b)
+	a.Put(t, "/v1/acl/role", fmt.Sprintf(role, ""))
+	id := getJSON[struct{ ID string }](t, a, "/v1/acl/role/name/crew").ID
+	b.open("#/access/roles/" + id + "?edit")
+	b.fill(".editor label:nth-of-type(2) input", "mine")
+	a.Put(t, "/v1/acl/role/"+id, fmt.Sprintf(role, `"dc1"`))
+	b.click("button", "Save")
+	b.until(`one('.conflict', 'builtin/service web (dc1)')`)
+	b.click("button:enabled", "Save")
+	b.until(`one('.head', 'mine') && one('.facts', 'builtin/service web (dc1)')`)
+}
+
 // revokeDuringSave changes a token while the UI's write is on its way to the agent.
 func revokeDuringSave(t *testing.T, b *browser) {
 	a := agenttest.Start(t, append(integration.DefaultDeny(), withUI())...)

@@ -89,6 +89,7 @@ func TestPage(t *testing.T) {
 	b.run(t, "ACL facts", func(t *testing.T) { readACLFacts(t, b) })
 	b.run(t, "conflict stays with its draft", func(t *testing.T) { keepConflictWithDraft(t, b) })
 	b.run(t, "conflict over an identity", func(t *testing.T) { keepIdentityRevoked(t, b) })
+	b.run(t, "conflict over a templated policy", func(t *testing.T) { keepTemplateRestricted(t, b) })
 	b.run(t, "conflict during a save", func(t *testing.T) { revokeDuringSave(t, b) })
 	b.run(t, "conflict over a drain", func(t *testing.T) { keepOtherDrain(t, b) })
 	b.run(t, "conflict with a deletion", func(t *testing.T) { recreateDeletedKey(t, b) })
