@@ -30,8 +30,8 @@ export const Command = ({ text }) => html`<div class="command"><${Copyable} text
 // command matches a Muster command whose arguments are quoted as in package shell. The sentence
 // around a command contains names that users have chosen, so the pattern accepts no unquoted
 // character that a shell would interpret. It also ends at a colon that is followed by a space.
-const command = String.raw`(?:sudo )?muster(?:(?<!:) (?:[\p{L}\p{Nd}_./=:,@%+-]|'[^']*'|\\')+)+`;
-const finalCommand = new RegExp(`(?<=:) (${command})$`, 'u');
+const command = String.raw`(?:sudo )?muster(?: (?:[\p{L}\p{Nd}_./=,@%+-]|:(?! )|'[^']*'|\\')+)+`;
+const finalCommand = new RegExp(`: (${command})$`, 'u');
 const quotedCommand = new RegExp(`"(${command})"`, 'u');
 
 export const endsWithCommand = (text) => finalCommand.test(text);
@@ -42,5 +42,5 @@ export const endsWithCommand = (text) => finalCommand.test(text);
 export function Advice({ text = '', end, children }) {
   const [sentences, last] = text.split(finalCommand);
   const parts = sentences.split(quotedCommand).map((part, i) => (i % 2 ? html`<${Copyable} text=${part} />` : part));
-  return html`<p class="advice">${children}${parts}${!last && end}</p>${last && html`<${Command} text=${last} />`}`;
+  return html`<p class="advice">${children}${parts}${last ? ':' : end}</p>${last && html`<${Command} text=${last} />`}`;
 }

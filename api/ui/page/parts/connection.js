@@ -15,7 +15,8 @@ const spareDelay = 2000; // milliseconds after which ping suspects that its requ
 // success counts, because a proxy may require a cookie or a client certificate.
 async function ping(signal) {
   const over = new AbortController();
-  const request = (credentials) => fetch('icon.svg', { method: 'HEAD', cache: 'no-store', credentials, signal: AbortSignal.any([signal, over.signal]) });
+  signal.addEventListener('abort', () => over.abort(signal.reason), { signal: over.signal }); // Safari before 17.4 lacks AbortSignal.any
+  const request = (credentials) => fetch('icon.svg', { method: 'HEAD', cache: 'no-store', credentials, signal: over.signal });
   let timer;
   const spare = new Promise((resolve) => {
     timer = setTimeout(() => request('omit').then((response) => response.ok && resolve(response), () => {}), spareDelay);
