@@ -26,7 +26,7 @@ export function Sessions({ name }) {
     ${sessions.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching sessions.' : none('sessions', sessions)}</p>`}
     <${Problem} error=${sessions.error || locks.error} />`;
   return html`<${Split} open=${name} list=${list}>
-    ${name ? sessions.value && html`<${Session} key=${name} name=${name} session=${chosen} />` : html`
+    ${name ? sessions.value && html`<${Session} key=${name} name=${name} session=${chosen} filtered=${filtered} />` : html`
       <header class="head"><h1>${count((locks.value || []).length, 'lock')}</h1><p class="quiet">A lock is a key held by a session.</p></header>
       <${Locks} locks=${locks.value || []} sessions=${rows} />`}
     ${filtered && (!name || chosen) && html`<p class="quiet">Locks on keys that you may not read are not listed.</p>`}<//>`;
@@ -39,7 +39,7 @@ const Locks = ({ locks, sessions }) => html`<ul class="instances">${locks.map((l
     <span class="quiet">${l.Since && html` <${Since} time=${l.Since} />`}, fencing token ${l.Fence}</span></li>`;
 })}</ul>`;
 
-function Session({ name, session: s }) {
+function Session({ name, session: s, filtered }) {
   const denied = useDenied(s && 'session', s?.Node);
   if (!s) return html`<${Head} view="sessions" kind="Session" name=${name}><p class="quiet">${missing('session', 'Session not found. It may have expired or been destroyed.')}</p><//>`;
   const end = async () => {
@@ -53,5 +53,5 @@ function Session({ name, session: s }) {
     <${Facts} of=${[['ID', html`<code>${s.ID}</code>`], ['Node', html`<a href=${link('nodes', s.Node)}>${s.Node}</a>`],
     ['TTL', s.TTL || 'none'], ['On invalidation', `locked keys are ${fateOf(s)}`],
     ['Lock delay', `${s.LockDelay / 1e9} s`], ['Checks', checksOf(s).join(', ')]]} />
-    <h2>${count(s.locks.length, 'lock')}</h2><${Locks} locks=${s.locks} />`;
+    <h2>${count(s.locks.length, filtered ? 'visible lock' : 'lock')}</h2><${Locks} locks=${s.locks} />`;
 }

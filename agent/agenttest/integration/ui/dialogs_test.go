@@ -36,7 +36,7 @@ func admitHiddenLocks(t *testing.T, b *browser) {
 		b.until(`one('dialog', 'keys that you may not read. Those keys are deleted too') && !one('dialog', 'holds no locks')`)
 		b.review("hidden-locks")
 		b.click("dialog button", "Cancel")
-		b.until(`one('.detail', 'Locks on keys that you may not read are not listed')`)
+		b.until(`one('h2', '0 visible locks') && one('.detail', 'Locks on keys that you may not read are not listed')`)
 		b.review("hidden-locks-page")
 		b.open("#/keys/app/")
 		b.click(".detail button", "Delete folder")
