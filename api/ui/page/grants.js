@@ -124,8 +124,8 @@ function describe(g) {
     ...lines('Node identity', g.NodeIdentities, nodeIdentity), ...lines('Templated policy', g.TemplatedPolicies, templated), g.Rules].filter(Boolean).join('\n');
 }
 
-// findDeleted returns the ticked policies and roles that no longer exist, each with its field.
-async function findDeleted(fields) {
+// findUnlisted returns the ticked policies and roles that the datacenter does not list, each with its field.
+async function findUnlisted(fields) {
   const found = await Promise.all(['Policies', 'Roles'].filter((field) => fields[field].length > 0).map(async (field) => {
     const { value: all } = await readFirst(`/v1/acl/${field.toLowerCase()}`);
     return fields[field].filter((x) => !all.some((y) => y.ID === x.ID)).map((x) => ({ ...x, field }));
@@ -146,8 +146,13 @@ export function Form({ kind, id = '', of }) {
     const query = [id && `cas=${index}`, fields.Rules !== base.Rules && 'strict'].filter(Boolean).join('&');
     return change('PUT', `${address}${query && `?${query}`}`, bodies[kind](fields));
   };
+  const readCurrent = async () => fieldsOf((await readFirst(address)).value);
   const untickDeleted = async () => {
-    const deleted = await findDeleted(fields);
+    const unlisted = await findUnlisted(fields);
+    // A secondary datacenter lists only what it has replicated, but can read a token from the primary
+    // datacenter. A policy or role that the object still has therefore exists.
+    const current = id && unlisted.length > 0 ? await readCurrent() : fieldsOf();
+    const deleted = unlisted.filter((x) => !current[x.field].some((y) => y.ID === x.ID));
     if (deleted.length === 0) return;
     const existing = (from) => Object.fromEntries(['Policies', 'Roles'].map((key) => [key, from[key].filter((x) => !deleted.some((y) => y.ID === x.ID))]));
     write({ ...existing(fields), base: { ...base, ...existing(base) } });
@@ -162,7 +167,7 @@ export function Form({ kind, id = '', of }) {
     } catch (error) {
       if (error.status !== 412) throw error;
     }
-    const current = fieldsOf((await readFirst(address)).value);
+    const current = await readCurrent();
     // A secondary datacenter can still return the old version, until replication has caught up.
     if (current.ModifyIndex === index) throw new Error(`Not saved: this ${kinds[kind]} was just modified. Save again to see the change.`);
     if (describe(current) === describe(base)) return save(current.ModifyIndex);

@@ -135,3 +135,21 @@ func checkExpiry(t *testing.T, b *browser) {
 		t.Errorf("the token expires after %v", ttl)
 	}
 }
+
+// editTokenWithoutReplication edits a global token in a secondary datacenter that does not list the
+// token's policy and role.
+func editTokenWithoutReplication(t *testing.T, b *browser) {
+	f := agenttest.StartFederation(t, 2, 1, 0, append(integration.DefaultDeny(), withUI(), agenttest.In("dc2", agenttest.HCL(`primary_datacenter = "dc1"`)))...)
+	primary, secondary, id := f[0].Servers[0], f[1].Servers[0], integration.UUID(50)
+	primary.Put(t, "/v1/acl/policy", `{"Name": "team"}`)
+	primary.Put(t, "/v1/acl/role", `{"Name": "crew"}`)
+	primary.Put(t, "/v1/acl/token", fmt.Sprintf(`{"AccessorID": %q, "Policies": [{"Name": "team"}], "Roles": [{"Name": "crew"}]}`, id))
+	integration.AwaitResponse(t, secondary, "GET /v1/acl/token/"+id, http.StatusOK, id)
+	b.visit(t, secondary.URL("/ui/#/access"))
+	b.logIn(integration.ManagementToken)
+	b.open("#/access/tokens/" + id + "?edit")
+	b.fill(".editor input", "mine")
+	b.click("button", "Save")
+	b.until(`one('h1', 'mine')`)
+	b.expectTexts(".facts a", "team", "crew")
+}
