@@ -49,7 +49,7 @@ export function Grant({ path, version, editing }) {
   const name = g?.Name || g?.Description || id;
   if (!g || editing) {
     return html`<${Head} view=${`access/${kind}`} kind=${kinds[kind]} name=${name} /><${Problem} error=${failure} /><${Problem} error=${error} />
-      ${editing && (g || hasDraft) && html`<${Form} kind=${kind} id=${id} of=${g} />`}`;
+      ${editing && (g || hasDraft) && html`<${Form} kind=${kind} id=${id} of=${g ?? undefined} />`}`;
   }
   const warning = headers.get('X-Muster-Warning');
   const remove = async () => {
@@ -146,7 +146,11 @@ export function Form({ kind, id = '', of }) {
     const query = [id && `cas=${index}`, fields.Rules !== base.Rules && 'strict'].filter(Boolean).join('&');
     return change('PUT', `${address}${query && `?${query}`}`, bodies[kind](fields));
   };
-  const readCurrent = async () => fieldsOf((await readFirst(address)).value);
+  const readCurrent = async () => {
+    const { value } = await readFirst(address);
+    if (!value) throw new Error(`Not saved: somebody has deleted this ${kinds[kind]}.`);
+    return fieldsOf(value);
+  };
   const untickDeleted = async () => {
     const unlisted = await findUnlisted(fields);
     // A secondary datacenter lists only what it has replicated, but can read a token from the primary

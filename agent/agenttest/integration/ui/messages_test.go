@@ -153,3 +153,14 @@ func editTokenWithoutReplication(t *testing.T, b *browser) {
 	b.until(`one('h1', 'mine')`)
 	b.expectTexts(".facts a", "team", "crew")
 }
+
+func saveDeletedPolicy(t *testing.T, b *browser) {
+	a := startAsManager(t, b)
+	a.Put(t, "/v1/acl/policy", `{"Name": "team"}`)
+	id := getJSON[struct{ ID string }](t, a, "/v1/acl/policy/name/team").ID
+	b.open("#/access/policies/" + id + "?edit")
+	b.fill("textarea", `operator = "read"`)
+	remove(t, a, "/v1/acl/policy/"+id)
+	b.click("button", "Save")
+	b.until(`one('.editor [role=alert]', 'somebody has deleted this policy') && one('textarea').value.includes('operator')`)
+}

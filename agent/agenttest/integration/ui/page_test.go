@@ -107,6 +107,7 @@ func TestPage(t *testing.T) {
 	b.run(t, "message for a local token", func(t *testing.T) { explainLocalToken(t, b) })
 	b.run(t, "message for a deleted policy", func(t *testing.T) { untickDeletedPolicy(t, b) })
 	b.run(t, "message for an unreplicated policy", func(t *testing.T) { editTokenWithoutReplication(t, b) })
+	b.run(t, "message for an edit of a deleted policy", func(t *testing.T) { saveDeletedPolicy(t, b) })
 	b.run(t, "message for an expiry", func(t *testing.T) { checkExpiry(t, b) })
 	b.run(t, "navigation to a new key", func(t *testing.T) { createKeyInCurrentFolder(t, b) })
 	b.run(t, "navigation in long lists", func(t *testing.T) { scrollToResult(t, b) })
