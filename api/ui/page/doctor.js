@@ -1,7 +1,7 @@
 // The findings of "muster doctor".
 
 import { read } from './parts/agent.js';
-import { Advice, Command, endsWithCommand } from './parts/commands.js';
+import { Advice, Command, Note, endsWithCommand } from './parts/commands.js';
 import { useDoubt } from './parts/connection.js';
 import { html, useEffect, useState } from './parts/html.js';
 import { moment, useHeard, useRead } from './parts/live.js';
@@ -36,7 +36,7 @@ export function useDoctor(wanted = true) {
 // causesOf returns the findings, grouped by cause.
 export const causesOf = ({ value, offered }) => (offered && value?.Causes) || [];
 
-const Remedy = ({ of: f }) => html`${f.Details?.map((text) => html`<div class="quiet"><${Advice} text=${text} /></div>`)}<${Advice} text=${f.Fix} />
+const Remedy = ({ of: f }) => html`${f.Details?.map((text) => html`<div class="quiet"><${Note} text=${text} /></div>`)}<${Advice} text=${f.Fix} />
   ${f.Command && html`${f.RunOn ? html`<p>Run on <b>${f.RunOn}</b>:</p>` : endsWithCommand(f.Fix) && html`<p>To investigate, run:</p>`}<${Command} text=${f.Command} />`}`;
 
 export const Finding = ({ of: f }) => html`<li class="finding">
@@ -64,6 +64,6 @@ export function Findings({ doctor: { value, error, offered, busy, refresh }, fin
 export function Notes({ doctor: { value, offered } }) {
   const notes = (offered && value?.Notes) || [];
   const groups = [...new Set(notes.map((n) => n.Check))].map((check) => notes.filter((n) => n.Check === check));
-  return html`<${Cards} title="Notes" cards=${groups.map(([first, ...more]) => html`<li key=${first.Check} class="quiet"><${Advice} text=${first.Text} />
-    ${more.length > 0 && html`<details><summary>${count(more.length, `more ${first.Check} note`)}</summary>${more.map((n) => html`<${Advice} text=${n.Text} />`)}</details>`}</li>`)} />`;
+  return html`<${Cards} title="Notes" cards=${groups.map(([first, ...more]) => html`<li key=${first.Check} class="quiet"><${Note} text=${first.Text} />
+    ${more.length > 0 && html`<details><summary>${count(more.length, `more ${first.Check} note`)}</summary>${more.map((n) => html`<${Note} text=${n.Text} />`)}</details>`}</li>`)} />`;
 }

@@ -164,3 +164,15 @@ func saveDeletedPolicy(t *testing.T, b *browser) {
 	b.click("button", "Save")
 	b.until(`one('.editor [role=alert]', 'somebody has deleted this policy') && one('textarea').value.includes('operator')`)
 }
+
+// keepQuotedTextInNotes checks that a reason or a name in a note is not offered as a command.
+func keepQuotedTextInNotes(t *testing.T, b *browser) {
+	a := agenttest.Start(t, withUI())
+	a.Put(t, "/v1/catalog/register", `{"Node": "app-1", "Address": "10.0.0.1", "Service": {"Service": "a: muster leave"}}`)
+	a.Put(t, "/v1/catalog/register", `{"Node": "b \"muster leave\"", "Address": "10.0.0.2", "Service": {"Service": "web"}}`)
+	a.Put(t, "/v1/drains", `{"Node": "app-1", "Force": true, "Reason": "never run \"muster snapshot restore old\" or \"muster undrain -node=other\""}`)
+	b.visit(t, a.URL("/ui/"))
+	b.until(`['never run', 'a: muster leave', 'b "muster leave"'].every((text) => one('[aria-label=Notes]', text))`)
+	b.eval(`all('[aria-label=Notes] details').forEach((e) => { e.open = true; })`)
+	b.expectTexts("[aria-label=Notes] code", "muster undrain -node=app-1")
+}

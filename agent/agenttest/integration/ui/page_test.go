@@ -103,6 +103,7 @@ func TestPage(t *testing.T) {
 	b.run(t, "slow save in the background", func(t *testing.T) { finishSaveInBackground(t, b) })
 	b.run(t, "slow save without a response", func(t *testing.T) { admitUnansweredSave(t, b) })
 	b.run(t, "message with a command", func(t *testing.T) { copyCommands(t, b) })
+	b.run(t, "message that quotes a user", func(t *testing.T) { keepQuotedTextInNotes(t, b) })
 	b.run(t, "message in a partly readable folder", func(t *testing.T) { browsePartlyReadableFolder(t, b) })
 	b.run(t, "message for a local token", func(t *testing.T) { explainLocalToken(t, b) })
 	b.run(t, "message for a deleted policy", func(t *testing.T) { untickDeletedPolicy(t, b) })

@@ -34,6 +34,15 @@ const command = String.raw`(?:sudo )?muster(?: (?:[\p{L}\p{Nd}_./=,@%+-]|:(?! )|
 const finalCommand = new RegExp(`: (${command})$`, 'u');
 const quotedCommand = new RegExp(`"(${command})"`, 'u');
 
+// noteCommand matches the command that a note suggests, which is the last text in double quotes.
+const noteCommand = new RegExp(`"(?=(?:sudo )?muster (?:dns|doctor|maint -disable|traffic show|undrain|why))(${command})"(?=[^"]*$)`, 'u');
+
+const withCopyable = (text, pattern) => text.split(pattern).map((part, i) => (i % 2 ? html`<${Copyable} text=${part} />` : part));
+
+// Note renders a description that can quote check output, reasons and names. Those can contain
+// anything that looks like a command, so Note offers only the few commands that the agent suggests there.
+export const Note = ({ text }) => html`<p class="advice">${withCopyable(text, noteCommand)}</p>`;
+
 export const endsWithCommand = (text) => finalCommand.test(text);
 
 // Advice renders the agent's advice. A command that follows a colon and ends the text becomes a
@@ -41,6 +50,5 @@ export const endsWithCommand = (text) => finalCommand.test(text);
 // not end with a command. The children precede the text.
 export function Advice({ text = '', end, children }) {
   const [sentences, last] = text.split(finalCommand);
-  const parts = sentences.split(quotedCommand).map((part, i) => (i % 2 ? html`<${Copyable} text=${part} />` : part));
-  return html`<p class="advice">${children}${parts}${last ? ':' : end}</p>${last && html`<${Command} text=${last} />`}`;
+  return html`<p class="advice">${children}${withCopyable(sentences, quotedCommand)}${last ? ':' : end}</p>${last && html`<${Command} text=${last} />`}`;
 }
