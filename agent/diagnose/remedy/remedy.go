@@ -5,6 +5,7 @@ package remedy
 import (
 	"cmp"
 	"fmt"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -140,7 +141,8 @@ func Of(c *Check) string {
 func targetRemedy(c *Check) string { return "Test the check's target from " + c.Node + "." }
 
 func ttlRemedy(c *Check) string {
-	call := fmt.Sprintf("It must call PUT /v1/agent/check/pass/%s on %s", c.ID, c.Node)
+	endpoint := url.URL{Path: "/v1/agent/check/pass/" + c.ID}
+	call := fmt.Sprintf("It must call PUT %s on %s", endpoint.EscapedPath(), c.Node)
 	if c.TTL > 0 {
 		call += fmt.Sprint(" at least every ", c.TTL)
 	}

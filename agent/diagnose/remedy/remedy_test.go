@@ -39,6 +39,17 @@ func TestRemedyOfAnUntrustedCAKeepsVerification(t *testing.T) {
 	}
 }
 
+func TestRemedyOfATTLCheckEscapesItsID(t *testing.T) {
+	for id, want := range map[string]string{
+		"service:web/1":      "/pass/service:web/1 on n1",
+		`up? "muster leave"`: "/pass/up%3F%20%22muster%20leave%22 on n1",
+	} {
+		if got := Of(&Check{Type: check.TTL, ID: id, Node: "n1", Unreported: true}); !strings.Contains(got, want) {
+			t.Errorf("%q: got %q, want %q", id, got, want)
+		}
+	}
+}
+
 func TestRemedyOfAMethodInLowerCase(t *testing.T) {
 	for output, want := range map[string]string{
 		"HTTP get http://a/: 400 Bad Request":                               `method "get" is not in upper case`,
