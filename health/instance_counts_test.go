@@ -4,13 +4,13 @@ import "testing"
 
 func TestMostDegradedFirst(t *testing.T) {
 	ordered := []InstanceCounts{
-		{Service: "two of four failed", Counts: Counts{Passing: 2, Critical: 2}},
-		{Service: "one of two failed", Counts: Counts{Passing: 1, Critical: 1}},
-		{Service: "three of seven failed", Counts: Counts{Passing: 1, Warning: 1, Critical: 3}, Maintenance: 1, Drained: 1},
-		{Service: "five of twenty failed", Counts: Counts{Passing: 15, Critical: 5}},
+		{Service: "two of four failed", Passing: 2, Critical: 2},
+		{Service: "one of two failed", Passing: 1, Critical: 1},
+		{Service: "three of seven failed", Passing: 1, Warning: 1, Critical: 3, Maintenance: 1, Drained: 1},
+		{Service: "five of twenty failed", Passing: 15, Critical: 5},
 		{Service: "planned work", Maintenance: 1, Drained: 1},
-		{Service: "a warning", Counts: Counts{Passing: 3, Warning: 1}},
-		{Service: "healthy", Counts: Counts{Passing: 9}},
+		{Service: "a warning", Passing: 3, Warning: 1},
+		{Service: "healthy", Passing: 9},
 	}
 	for i, a := range ordered {
 		for _, b := range ordered[i+1:] {
