@@ -41,7 +41,7 @@ func (c *call) addACLCondition(cmd any) error {
 			return err
 		}
 	}
-	return badRequest("Invalid cas: this request cannot be conditional, but only an update of a policy, role or token can")
+	return badRequest("Invalid cas: this request cannot be conditional. Omit cas, which applies only to an update of a policy, role or token")
 }
 
 // fingerprintAt returns the fingerprint of the ACL object that q selects, or an error unless the

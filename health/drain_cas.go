@@ -37,5 +37,6 @@ func (t DrainTarget) includes(stored DrainTarget) bool {
 }
 
 func drainMismatch(format string, t DrainTarget) error {
-	return &mvcc.Error{Code: mvcc.Mismatch, Text: "Nothing was changed: " + fmt.Sprintf(format, t)}
+	return &mvcc.Error{Code: mvcc.Mismatch, Text: "Nothing was changed: " + fmt.Sprintf(format, t) +
+		". Review the drains with GET /v1/drains, and use the drain's ModifyIndex as cas, or 0 if there is no drain"}
 }
