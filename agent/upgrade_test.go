@@ -6,12 +6,12 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/integration"
+	"github.com/muster-sd/muster/agent/cluster/membership"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/internal/mvcc"
@@ -139,7 +139,12 @@ func testConditionalWritesNeedNoNewProtocol(t *testing.T) {
 		if err := a.ReadsLog(version); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(10 * time.Second) // in virtual time; gossip tells the leader
+		c.Eventually("the leader knows the follower's protocol", func() error {
+			var members []struct{ Tags map[string]string }
+			err := c.Leader().GetJSON(t.Context(), "/v1/agent/members?filter=Name=="+a.Name, &members)
+			known := len(members) == 1 && members[0].Tags[membership.VersionTag] == fmt.Sprint(version)
+			return errors.Join(err, integration.Check(known, "it lists %v", members))
+		})
 		var token struct{ ModifyIndex uint64 }
 		if err := a.GetJSON(t.Context(), path, &token); err != nil {
 			t.Fatal(err)

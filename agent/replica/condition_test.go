@@ -85,9 +85,16 @@ func TestPlainWriteOutwaitsASlowConditionalWrite(t *testing.T) {
 func TestRevocationDoesNotWaitForAConditionalWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlowLeader(t)
+		const accessor = "11111111-2222-4333-8444-000000000050"
+		if _, err := apply(t.Context(), s, &acl.SetToken{Create: true, Token: acl.Token{Accessor: accessor, Secret: "secret"}}); err != nil {
+			t.Fatal(err)
+		}
 		s.scopes[state.ACLScope].TryAcquire(wholeScope)
-		if _, err := apply(t.Context(), s, &acl.DeleteToken{Accessor: "00000000-0000-0000-0000-000000000050"}); mvcc.CodeOf(err) == mvcc.RetryLater {
+		if _, err := apply(t.Context(), s, &acl.DeleteToken{Accessor: accessor}); err != nil {
 			t.Error(err)
+		}
+		if token, _ := s.Machine.View().ACL.Token(&acl.TokenQuery{Accessor: accessor}, nil); token != nil {
+			t.Error("the token still exists")
 		}
 	})
 }
