@@ -116,7 +116,8 @@ const bodies = {
 // fieldsOf returns the form's fields for an object. A draft must not hold a token's secret ID.
 const fieldsOf = ({ SecretID, ...g } = {}) => ({ Name: '', Description: '', Rules: '', Policies: [], Roles: [], ExpirationTTL: '', ...g });
 
-// describe returns the content of a token, policy or role as lines, for a comparison.
+// describe returns the content of a token, policy or role as lines, for a comparison. It must include
+// every field that an update can change, because a save overwrites any difference that it omits.
 function describe(g) {
   const lines = (label, items, text) => (items || []).map((item) => `${label}: ${text(item)}`);
   return [g.Name && `Name: ${g.Name}`, g.Description && `Description: ${g.Description}`, ...lines('Datacenter', g.Datacenters, String),

@@ -58,7 +58,8 @@ export function useDrafts() {
 
 // useDraft returns a form's fields, a function that changes them, and the handle for DraftForm, which
 // includes the state of the latest save. The fields come from the form's draft, or from begin if there
-// is no draft. A change creates the draft, unless it is quiet because the user has not made it.
+// is no draft. A change creates the draft. For a change that the user has not made, pass the option
+// quiet, which updates an existing draft but creates none.
 export function useDraft(id, begin) {
   useHeard(changes);
   const own = useRef(begin);

@@ -16,5 +16,6 @@ export function useDenied(resource, name) {
   return `Write access denied ${token.get() ? 'for your token' : 'without a token'}: ${why}.`;
 }
 
-// useFiltered is mayBeFiltered for the result of a hook, such as useLive.
+// useFiltered reports whether ACLs may have removed results from the answer of a hook, such as useLive.
+// It returns undefined until that is known. It sends no request, and uses useRead only to await mayBeFiltered.
 export const useFiltered = (answer) => useRead(answer.value !== undefined && 'filtered', answer.hidden, async () => ({ value: await mayBeFiltered(answer) })).value;
