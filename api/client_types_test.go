@@ -23,7 +23,7 @@ func TestClientTypesHaveTheServersFields(t *testing.T) {
 	fieldtest.SameFields[client.Explanation](t, fieldtest.FieldsOf[apitype.ServiceReasons]().With("Removed.", fieldtest.FieldsOf[apitype.InstanceReasons]()))
 	fieldtest.SameFields[client.KVBatchLimits](t, fieldtest.FieldsOf[batchLimits]())
 	fieldtest.SameFields[client.KVBatchOp](t, fieldtest.FieldsOf[batchOp]())
-	fieldtest.SameFields[client.Overview](t, fieldtest.FieldsOf[overviewResponse](), "Verdict") // the client never requests it
+	fieldtest.SameFields[client.Overview](t, fieldtest.FieldsOf[apitype.Overview](), "Verdict") // the client never requests it
 	fieldtest.SameFields[client.Shares](t, fieldtest.FieldsOf[serviceShares]())
 	fieldtest.SameFields[client.TrafficPolicy](t, fieldtest.FieldsOf[health.TrafficPolicy]())
 	fieldtest.SameFields[client.TrafficPreview](t, fieldtest.FieldsOf[trafficPreview]())

@@ -9,7 +9,6 @@ import (
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/overview"
-	"github.com/muster-sd/muster/health/verdict"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -19,42 +18,6 @@ const (
 	memberFailed = 4
 	roleOfServer = "consul"
 )
-
-type overviewResponse struct {
-	Datacenter         string
-	KnownLeader        bool
-	LastContactSeconds int
-	// Held is the number of instances that this agent keeps in its discovery results although the
-	// servers have lost them. See [HeldInstance].
-	Held int `json:",omitempty"`
-	// Restricted is true if ACLs hide part of the datacenter from the caller. Limited is always
-	// false.
-	Restricted, Limited bool
-	Servers, Clients    overview.Agents
-	Totals              overview.Totals
-	Causes              []overviewCause
-	Services            []overview.Service
-	Changes             []overviewChange
-	Removed             []overviewRemoval      `json:",omitempty"`
-	AbsentDrains        []overview.AbsentDrain `json:",omitempty"`
-	HistoryBegins       *time.Time
-	Verdict             *verdict.Result `json:",omitempty"`
-}
-
-type overviewCause struct {
-	overview.Cause
-	Since, Latest *time.Time
-}
-
-type overviewRemoval struct {
-	overview.Removal
-	Time *time.Time
-}
-
-type overviewChange struct {
-	Time *time.Time
-	overview.Change
-}
 
 // healthOverview returns a summary of the problems that need attention in a datacenter.
 func healthOverview(c *call) (any, error) {
@@ -137,19 +100,19 @@ func (c *call) countMembers(filtered bool) (servers, clients overview.Agents) {
 	return servers, clients
 }
 
-func newOverviewResponse(r *overview.Report) *overviewResponse {
-	out := &overviewResponse{
+func newOverviewResponse(r *overview.Report) *apitype.Overview {
+	out := &apitype.Overview{
 		Restricted: r.Restricted, Servers: r.Servers, Clients: r.Clients, Totals: r.Totals, Services: r.Services, AbsentDrains: r.AbsentDrains,
-		Causes: make([]overviewCause, len(r.Causes)), Changes: make([]overviewChange, len(r.Changes)), HistoryBegins: timeIfKnown(r.HistoryBegins),
+		Causes: make([]apitype.OverviewCause, len(r.Causes)), Changes: make([]apitype.OverviewChange, len(r.Changes)), HistoryBegins: timeIfKnown(r.HistoryBegins),
 	}
 	for i, cause := range r.Causes {
-		out.Causes[i] = overviewCause{cause, timeIfKnown(cause.Since), timeIfKnown(cause.Latest)}
+		out.Causes[i] = apitype.OverviewCause{Cause: cause, Since: timeIfKnown(cause.Since), Latest: timeIfKnown(cause.Latest)}
 	}
 	for _, gone := range r.Removed {
-		out.Removed = append(out.Removed, overviewRemoval{gone, timeIfKnown(gone.Time)})
+		out.Removed = append(out.Removed, apitype.OverviewRemoval{Removal: gone, Time: timeIfKnown(gone.Time)})
 	}
 	for i, change := range r.Changes {
-		out.Changes[i] = overviewChange{timeIfKnown(change.Time), change}
+		out.Changes[i] = apitype.OverviewChange{Time: timeIfKnown(change.Time), Change: change}
 	}
 	return out
 }

@@ -8,23 +8,16 @@ import (
 
 // judgeOverview returns the verdict on a datacenter's health. It combines the overview r with the
 // doctor's recent examination, which all callers share.
-func (c *call) judgeOverview(o mvcc.ReadOptions, r *overviewResponse) *verdict.Result {
-	e := verdict.Evidence{KnownLeader: r.KnownLeader, LastContactSeconds: r.LastContactSeconds, Held: r.Held, Restricted: r.Restricted,
-		Servers: r.Servers, Clients: r.Clients, Totals: r.Totals, Services: r.Services, AbsentDrains: r.AbsentDrains}
-	for _, gone := range r.Removed {
-		e.Removed = append(e.Removed, verdict.Removal{Service: gone.Service, Failed: gone.Failed})
-	}
+func (c *call) judgeOverview(o mvcc.ReadOptions, r *apitype.Overview) *verdict.Result {
 	if o.AsOf.Asked() {
-		e.NotExamined = "that is possible only for the present"
-		return verdict.Judge(&e)
+		return r.Judge(nil, "that is possible only for the present")
 	}
-	switch d, err := c.h.Doctor.Examine(c.r.Context(), mvcc.ReadOptions{Token: o.Token, Datacenter: o.Datacenter}, apitype.Examination{Recent: true}); {
+	d, err := c.h.Doctor.Examine(c.r.Context(), mvcc.ReadOptions{Token: o.Token, Datacenter: o.Datacenter}, apitype.Examination{Recent: true})
+	switch {
 	case mvcc.CodeOf(err) == mvcc.Denied:
-		e.NotExamined = "that requires operator:read"
+		return r.Judge(nil, apitype.ExaminationDenied)
 	case err != nil:
-		e.NotExamined = err.Error()
-	default:
-		e.Diagnosis = d.Evidence()
+		return r.Judge(nil, err.Error())
 	}
-	return verdict.Judge(&e)
+	return r.Judge(&d, "")
 }

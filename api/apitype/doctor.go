@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/health/verdict"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -119,18 +118,6 @@ type Finding struct {
 
 // Unchecked names a diagnostic check that could not be performed, and gives the reason.
 type Unchecked struct{ Check, Reason string }
-
-func (d *Diagnosis) Evidence() *verdict.Diagnosis {
-	out := new(verdict.Diagnosis)
-	for _, c := range d.Causes {
-		out.Causes = append(out.Causes, verdict.Cause{Severity: verdict.Level(c.Severity), Kind: c.Kind, Summary: c.Summary,
-			Nodes: c.Nodes, Services: c.Services, Urgent: c.Urgent, Deliberate: c.Deliberate})
-	}
-	for _, u := range d.Unchecked {
-		out.Unchecked = append(out.Unchecked, verdict.Unchecked{Reason: u.Reason})
-	}
-	return out
-}
 
 // XDSRejection is a resource whose latest version a connected xDS client has rejected.
 type XDSRejection struct {

@@ -14,9 +14,9 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
-	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/health/verdict"
 )
 
@@ -42,7 +42,7 @@ func examine(ctx context.Context, agent *client.Client) (wait func() examination
 		case err == nil:
 			return examination{Diagnosis: d}
 		case status.Code == http.StatusForbidden:
-			return examination{NotExamined: "that requires operator:read"}
+			return examination{NotExamined: apitype.ExaminationDenied}
 		case ctx.Err() != nil:
 			return examination{NotExamined: `no result came in time; run "muster doctor"`}
 		}
@@ -79,56 +79,36 @@ func (e examination) addTo(overview []byte) []byte {
 	return slices.Concat(bytes.TrimSuffix(bytes.TrimSpace(overview), []byte("}")), []byte(","), more[1:])
 }
 
-// evidence converts the examination into the input of [verdict.Judge]. The fields that describe the
-// catalog are left empty.
-func (e examination) evidence() *verdict.Evidence {
-	d, out := e.Diagnosis, &verdict.Evidence{NotExamined: e.NotExamined}
-	if d == nil {
-		return out
-	}
-	out.Diagnosis = new(verdict.Diagnosis)
-	for _, c := range d.Causes {
-		out.Diagnosis.Causes = append(out.Diagnosis.Causes, verdict.Cause{Severity: verdict.Level(c.Severity), Kind: c.Kind,
-			Summary: c.Summary, Nodes: c.Nodes, Services: c.Services, Urgent: c.Urgent, Deliberate: c.Deliberate})
-	}
-	for _, u := range d.Unchecked {
-		out.Diagnosis.Unchecked = append(out.Diagnosis.Unchecked, verdict.Unchecked{Reason: u.Reason})
-	}
-	return out
-}
-
 // judge combines the examination with the catalog overview o into a verdict, which is the overall
 // assessment of the datacenter that "muster status" prints.
-func (e examination) judge(o *client.Overview) *verdict.Result {
-	all := e.evidence()
-	all.KnownLeader = o.KnownLeader
-	all.LastContactSeconds = o.LastContactSeconds
-	all.Held = o.Held
-	all.Restricted = o.Restricted
-	all.Servers, all.Clients = overview.Agents(o.Servers), overview.Agents(o.Clients)
-	all.Totals = overview.Totals(o.Totals)
-	for _, s := range o.Services {
-		all.Services = append(all.Services, overview.Service(s))
+//
+// The agent can add the verdict to the overview, but then sends nothing until its examination has
+// ended. The command could neither print the catalog first nor keep examinationTimeout. It therefore
+// decodes both responses into the types from which the agent encoded them, and judges them itself.
+func (e examination) judge(o *client.Overview) (*verdict.Result, error) {
+	var sent struct {
+		apitype.Overview
+		Diagnosis *apitype.Diagnosis
 	}
-	for _, r := range o.Removed {
-		all.Removed = append(all.Removed, verdict.Removal{Service: r.Service, Failed: r.Failed})
+	if err := json.Unmarshal(e.addTo(o.Raw), &sent); err != nil {
+		return nil, fmt.Errorf("cannot decode the status: %w", err)
 	}
-	for _, d := range o.AbsentDrains {
-		all.AbsentDrains = append(all.AbsentDrains, overview.AbsentDrain(d))
-	}
-	return verdict.Judge(all)
+	return sent.Judge(sent.Diagnosis, e.NotExamined), nil
 }
 
 // gap returns a sentence that says what the examination did not cover, or "" if it was complete. If
 // there are several gaps, it returns the first.
 func (e examination) gap() string {
-	evidence := e.evidence()
-	if evidence.Diagnosis != nil {
-		// Drop the causes of faults. Judge would compare them with the catalog overview, which is
+	var d *apitype.Diagnosis
+	if e.Diagnosis != nil {
+		// Omit the causes of faults. Judge would compare them with the catalog overview, which is
 		// missing here, and would wrongly report that the catalog no longer shows these faults.
-		evidence.Diagnosis.Causes = nil
+		d = new(apitype.Diagnosis)
+		for _, u := range e.Diagnosis.Unchecked {
+			d.Unchecked = append(d.Unchecked, apitype.Unchecked(u))
+		}
 	}
-	if gaps := verdict.Judge(evidence).NotExamined; len(gaps) > 0 {
+	if gaps := new(apitype.Overview).Judge(d, e.NotExamined).NotExamined; len(gaps) > 0 {
 		return gaps[0]
 	}
 	return ""

@@ -109,8 +109,10 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	if r.format != cli.FormatJSON {
 		report.printCatalog() // print this part now, because the examination may be slow
 	}
-	v := examined().judge(o)
+	v, err := examined().judge(o)
 	switch {
+	case err != nil:
+		return err
 	case r.format == cli.FormatJSON:
 		judged, _ := json.Marshal(v) // strings and numbers always encode
 		err = cli.PrintJSON(streams.Out, json.RawMessage(fmt.Appendf(nil, `%s,"Verdict":%s}`, bytes.TrimSuffix(examined().addTo(o.Raw), []byte("}")), judged)))

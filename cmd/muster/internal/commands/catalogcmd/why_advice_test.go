@@ -16,7 +16,13 @@ func TestWhyAndStatusNameTheSameGap(t *testing.T) {
 		"Not c1.":              {Diagnosis: &client.Diagnosis{Verdict: began, Unchecked: []client.Unchecked{{Reason: "Not c1."}}}},
 		"":                     {Diagnosis: &client.Diagnosis{Verdict: began, Causes: []client.FindingGroup{{Kind: "service-down"}}}},
 	} {
-		v := e.judge(&client.Overview{KnownLeader: true, Totals: client.OverviewTotals{Down: 1}})
+		v, err := e.judge(&client.Overview{Raw: []byte(`{"KnownLeader": true, "Totals": {"Down": 1}}`)})
+		if err != nil || v.Headline != "1 service is down" {
+			t.Fatalf("got %+v, %v; want the verdict on the overview", v, err)
+		}
+		if _, err := e.judge(new(client.Overview)); err == nil {
+			t.Error("an overview without its response was judged")
+		}
 		if got := e.gap(); !strings.Contains(got, want) || got != strings.Join(v.NotExamined, "") || (got == "") != (want == "") {
 			t.Errorf("why has %q, and status %q; want %q", got, v.NotExamined, want)
 		}
