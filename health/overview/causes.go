@@ -40,6 +40,35 @@ func KindOf(checkID string) Kind {
 	return Check
 }
 
+// Obstacles returns the checks whose status keeps discovery from returning an instance, unless its
+// service fails open. Those are the critical checks. With onlyPassing, they also include the checks
+// with a warning or an unknown status.
+func Obstacles(e *health.Entry, onlyPassing bool) (checks []*health.Check) {
+	for _, c := range e.Checks {
+		if c.Status == health.Critical || (onlyPassing && c.Status != health.Passing) {
+			checks = append(checks, c)
+		}
+	}
+	return checks
+}
+
+// MainObstacle returns the one of the [Obstacles] that the operator must remove first, and its
+// [KindOf]. A failed node or maintenance mode takes precedence over an ordinary check. Among equals,
+// the last check wins. The results are zero if the instance has no obstacle or is drained.
+//
+// A [Report] ranks the obstacles by [precedence] instead, because it groups instances by node.
+func MainObstacle(e *health.Entry, onlyPassing bool) (main *health.Check, kind Kind) {
+	if e.Drained() {
+		return nil, ""
+	}
+	for _, c := range Obstacles(e, onlyPassing) {
+		if k := KindOf(c.ID); main == nil || kind == Check || k != Check {
+			main, kind = c, k
+		}
+	}
+	return main, kind
+}
+
 // classOf classifies a stored check. An unknown status has the severity of a warning.
 func classOf(c *health.Check) class {
 	ofNode, kind := c.ServiceID == "", Check
@@ -81,10 +110,10 @@ func reasonOf(t health.Table, e *health.Entry) (best reason, found bool) {
 		}
 	}
 	var fails *health.Check
-	for _, c := range e.Checks {
+	for _, c := range Obstacles(e, true) {
 		// Skip the synthetic check that represents a drain, which is not stored in the table.
 		// Drains are handled below.
-		if c.Status != health.Passing && t.Check(c.Node, c.ID) == c {
+		if t.Check(c.Node, c.ID) == c {
 			consider(reason{class: classOf(c), check: c})
 			if fails == nil && classOf(c).severity == Critical && !hasNoResult(c) {
 				fails = c

@@ -120,21 +120,15 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 	}
 }
 
-// excludes reports whether a check's status makes an instance unavailable. An unknown status has the
-// same effect as a warning.
-func excludes(c *health.Check, onlyPassing bool) bool {
-	return c.Status == health.Critical || (onlyPassing && c.Status != health.Passing)
-}
-
 // failedNodes returns the names of the entries' nodes whose agents have failed. only is set if
 // there is at least one such node, and no instance on another node fails a check.
 func failedNodes(entries []health.Entry, onlyPassing bool) (nodes []string, only bool) {
 	only = true
 	for _, e := range entries {
-		fails := func(c *health.Check) bool { return excludes(c, onlyPassing) }
-		if slices.ContainsFunc(e.Checks, func(c *health.Check) bool { return c.ID == health.SerfHealth && fails(c) }) {
+		obstacles := overview.Obstacles(&e, onlyPassing)
+		if slices.ContainsFunc(obstacles, func(c *health.Check) bool { return overview.KindOf(c.ID) == overview.NodeFailed }) {
 			nodes = append(nodes, e.Node.Name)
-		} else if slices.ContainsFunc(e.Checks, fails) {
+		} else if len(obstacles) > 0 {
 			only = false
 		}
 	}
@@ -149,32 +143,21 @@ func failedNodes(entries []health.Entry, onlyPassing bool) (nodes []string, only
 // one.
 func failingChecks(entries []health.Entry, onlyPassing bool) (failing int, example, fix string) {
 	for _, e := range entries {
-		if e.Drained() {
-			continue
-		}
-		var own, other string
-		var failed *health.Check
-		for _, c := range e.Checks {
-			switch kind := overview.KindOf(c.ID); {
-			case !excludes(c, onlyPassing):
-			case kind == overview.Maintenance:
-				other = fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable -service=%s" at an agent of that node ends it.`, e.Node.Name, shell.Quote(c.ServiceID))
-			case kind == overview.NodeMaintenance:
-				other = fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable" there ends it.`, e.Node.Name)
-			case kind == overview.NodeFailed:
-				other = fmt.Sprintf(" The agent of %s has failed.", e.Node.Name)
-			default:
-				own = fmt.Sprintf(" On %s, check %q is %s: %s.", e.Node.Name, c.ID, c.Status.Phrase(), cmp.Or(shorten(c.Output), "it has reported no output"))
-				if failed = c; c.ServiceID == "" {
-					own += " It has no service_id, so it applies to all services of the node."
-				}
+		switch c, kind := overview.MainObstacle(&e, onlyPassing); kind {
+		case overview.Maintenance:
+			example = cmp.Or(example, fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable -service=%s" at an agent of that node ends it.`, e.Node.Name, shell.Quote(c.ServiceID)))
+		case overview.NodeMaintenance:
+			example = cmp.Or(example, fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable" there ends it.`, e.Node.Name))
+		case overview.NodeFailed:
+			example = cmp.Or(example, fmt.Sprintf(" The agent of %s has failed.", e.Node.Name))
+		case overview.Check:
+			example = fmt.Sprintf(" On %s, check %q is %s: %s.", e.Node.Name, c.ID, c.Status.Phrase(), cmp.Or(shorten(c.Output), "it has reported no output"))
+			if c.ServiceID == "" {
+				example += " It has no service_id, so it applies to all services of the node."
 			}
-		}
-		if own != "" && other == "" {
 			hasAgent := slices.ContainsFunc(e.Checks, func(c *health.Check) bool { return c.ID == health.SerfHealth })
-			failing, example, fix = failing+1, own, remedy.Of(&remedy.Check{Check: *failed, HasAgent: hasAgent})
+			failing, fix = failing+1, remedy.Of(&remedy.Check{Check: *c, HasAgent: hasAgent})
 		}
-		example = cmp.Or(example, other)
 	}
 	return failing, example, fix
 }

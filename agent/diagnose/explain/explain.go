@@ -323,9 +323,7 @@ func byDNS(e *health.Entry, onlyPassing bool) apitype.Verdict {
 	if ok {
 		return apitype.Verdict{Answered: true, Weight: weight, Checks: []string{}}
 	}
-	return excludedBy(e, func(c *health.Check) bool {
-		return c.Status == health.Critical || (onlyPassing && c.Status != health.Passing)
-	})
+	return excludedBy(overview.Obstacles(e, onlyPassing))
 }
 
 // byPassing returns whether an HTTP query with ?passing returns an instance. The verdict has the
@@ -334,17 +332,14 @@ func byPassing(e *health.Entry) apitype.Verdict {
 	if apitype.AllPass(e) {
 		return apitype.Verdict{Answered: true, Weight: e.Service.Weights.Passing, Checks: []string{}}
 	}
-	return excludedBy(e, func(c *health.Check) bool { return c.Status != health.Passing })
+	return excludedBy(overview.Obstacles(e, true))
 }
 
-// excludedBy returns the verdict for an instance that discovery omits. The verdict lists the
-// instance's checks for which failing returns true.
-func excludedBy(e *health.Entry, failing func(*health.Check) bool) apitype.Verdict {
+// excludedBy returns the verdict for an instance that discovery omits because of the given checks.
+func excludedBy(checks []*health.Check) apitype.Verdict {
 	v := apitype.Verdict{Checks: []string{}}
-	for _, c := range e.Checks {
-		if failing(c) {
-			v.Checks = append(v.Checks, c.ID)
-		}
+	for _, c := range checks {
+		v.Checks = append(v.Checks, c.ID)
 	}
 	return v
 }
