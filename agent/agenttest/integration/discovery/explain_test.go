@@ -43,7 +43,7 @@ func answeredBy(t *testing.T, a *agenttest.Agent, service string) (byDNS, byPass
 
 func TestWhy(t *testing.T) {
 	a := agenttest.Start(t, agenttest.HCL(`dns_config { only_passing = true }`))
-	type verdict struct {
+	type outcome struct {
 		byDefault, configured, passing bool
 		weight                         int    // the instance's weight with the default settings
 		checks                         string // the checks that exclude the instance from DNS
@@ -52,44 +52,44 @@ func TestWhy(t *testing.T) {
 	for _, c := range []struct {
 		service string
 		puts    [][2]string
-		want    verdict
+		want    outcome
 		last    string // the newest change
 	}{
 		{"passing", [][2]string{
 			{"/v1/agent/service/register", `{"Name":"passing","Port":80,"Check":{"CheckID":"p-up","TTL":"1h"}}`},
 			{"/v1/agent/check/pass/p-up", ""},
-		}, verdict{true, true, true, 1, "", ""}, "check turned"},
+		}, outcome{true, true, true, 1, "", ""}, "check turned"},
 		{"not-run-yet", [][2]string{
 			{"/v1/agent/service/register", `{"Name":"not-run-yet","Check":{"CheckID":"n-up","TTL":"1h"}}`},
-		}, verdict{false, false, false, 0, "n-up", ""}, "registered"},
+		}, outcome{false, false, false, 0, "n-up", ""}, "registered"},
 		{"warning", [][2]string{
 			{"/v1/agent/service/register", `{"Name":"warning","Weights":{"Passing":3,"Warning":2},"Check":{"CheckID":"w-up","TTL":"1h"}}`},
 			{"/v1/agent/check/warn/w-up?note=slow", ""},
-		}, verdict{true, false, false, 2, "w-up", ""}, "check turned"},
+		}, outcome{true, false, false, 2, "w-up", ""}, "check turned"},
 		{"drained", [][2]string{
 			{"/v1/agent/service/register", `{"Name":"drained","Weights":{"Passing":3,"Warning":0},"Check":{"CheckID":"z-up","TTL":"1h"}}`},
 			{"/v1/agent/check/warn/z-up", ""},
-		}, verdict{true, false, false, 0, "z-up", ""}, "check turned"},
+		}, outcome{true, false, false, 0, "z-up", ""}, "check turned"},
 		{"maintained", [][2]string{
 			{"/v1/agent/service/register", `{"Name":"maintained"}`},
 			{"/v1/agent/service/maintenance/maintained?enable=true&reason=new+disk", ""},
-		}, verdict{false, false, false, 0, "_service_maintenance:maintained", ""}, "check registered"},
+		}, outcome{false, false, false, 0, "_service_maintenance:maintained", ""}, "check registered"},
 		{"alias", [][2]string{
 			{"/v1/agent/service/register", `{"Name":"alias","Check":{"CheckID":"a-up","AliasService":"not-run-yet"}}`},
-		}, verdict{false, false, false, 0, "a-up", ""}, "registered"},
+		}, outcome{false, false, false, 0, "a-up", ""}, "registered"},
 		{"doomed", [][2]string{
 			{"/v1/agent/service/register", `{"Name":"doomed","Check":{"CheckID":"d-up","TTL":"1h","DeregisterCriticalServiceAfter":"90m"}}`},
 			{"/v1/agent/check/fail/d-up?note=no+more", ""},
-		}, verdict{false, false, false, 0, "d-up", "check d-up has deregister_critical_service_after = 1h30m0s"}, "registered"},
+		}, outcome{false, false, false, 0, "d-up", "check d-up has deregister_critical_service_after = 1h30m0s"}, "registered"},
 		{"ghost", [][2]string{
 			{"/v1/catalog/register", `{"Node":"legacy","Address":"10.0.0.9","Service":{"Service":"ghost"},"Check":{"CheckID":"g-up","ServiceID":"ghost","Status":"critical"}}`},
-		}, verdict{false, false, false, 0, "g-up", "manual only"}, "registered"},
+		}, outcome{false, false, false, 0, "g-up", "manual only"}, "registered"},
 		{"esm", [][2]string{
 			{"/v1/catalog/register", `{"Node":"legacy","Address":"10.0.0.9","Service":{"Service":"esm"},"Check":{"CheckID":"e-up","ServiceID":"esm","Status":"critical","Definition":{"DeregisterCriticalServiceAfter":"2h"}}}`},
-		}, verdict{false, false, false, 0, "e-up", "check e-up has DeregisterCriticalServiceAfter = 2h0m0s"}, "registered"},
+		}, outcome{false, false, false, 0, "e-up", "check e-up has DeregisterCriticalServiceAfter = 2h0m0s"}, "registered"},
 		{"strange", [][2]string{
 			{"/v1/catalog/register", `{"Node":"legacy","Address":"10.0.0.9","Service":{"Service":"strange"},"Check":{"CheckID":"s-up","ServiceID":"strange","Status":"unknown"}}`},
-		}, verdict{true, false, false, 1, "s-up", "manual only"}, "registered"},
+		}, outcome{true, false, false, 1, "s-up", "manual only"}, "registered"},
 	} {
 		t.Run(c.service, func(t *testing.T) {
 			for _, p := range c.puts {
@@ -112,7 +112,7 @@ func TestWhy(t *testing.T) {
 				return nil
 			})
 			in := r.Instances[0]
-			have := verdict{in.DNS.Default.Answered, in.DNS.Configured.Answered, in.Passing.Answered, in.DNS.Default.Weight,
+			have := outcome{in.DNS.Default.Answered, in.DNS.Configured.Answered, in.Passing.Answered, in.DNS.Default.Weight,
 				strings.Join(in.DNS.Configured.Checks, " "), ""}
 			if len(in.Removal) > 0 && strings.HasPrefix(in.Removal[0].Text, c.want.removal) {
 				have.removal = c.want.removal
