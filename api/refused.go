@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // refusedRegistrations holds the most recent rejected registrations, oldest first.
@@ -54,7 +55,7 @@ func (all *refusedRegistrations) note(body *serviceRegistration, err error) {
 
 // clip returns a copy of text that is truncated to at most maxRefusedBytes of valid UTF-8.
 func clip(text string) string {
-	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), maxRefusedBytes)], ""))
+	return strings.Clone(wording.ValidStart(text, maxRefusedBytes))
 }
 
 // addRefused adds the recently rejected registrations of the requested service to its explanation.

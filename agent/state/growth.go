@@ -2,12 +2,12 @@ package state
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/text/wording"
 	"github.com/muster-sd/muster/kv"
 )
 
@@ -105,7 +105,7 @@ func ShortenOutputs(cmd any) (changed bool) {
 	if c := schema.commands.of(cmd); c != nil && c.outputs != nil {
 		c.outputs(cmd, func(output *string) {
 			if len(*output) > fullOutputBytes {
-				*output, changed = strings.ToValidUTF8((*output)[:fullOutputBytes], ""), true
+				*output, changed = wording.ValidStart(*output, fullOutputBytes), true
 			}
 		})
 	}

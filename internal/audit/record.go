@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"time"
 	"unicode/utf8"
+
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // Result is the outcome of an operation.
@@ -148,16 +150,8 @@ func appendString(b []byte, s string) []byte {
 // printable truncates a long name. It quotes a name that is not valid UTF-8, because JSON encoding
 // would replace the invalid bytes.
 func printable(name string) string {
-	valid := utf8.ValidString(name)
-	if len(name) > maxNameBytes {
-		end := maxNameBytes
-		for valid && !utf8.RuneStart(name[end]) {
-			end--
-		}
-		name = name[:end] + "..."
+	if !utf8.ValidString(name) {
+		return strconv.QuoteToASCII(wording.Cut(name, maxNameBytes, "..."))
 	}
-	if !valid {
-		return strconv.QuoteToASCII(name)
-	}
-	return name
+	return wording.ShortenBytes(name, maxNameBytes, "...")
 }

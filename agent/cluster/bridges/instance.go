@@ -16,6 +16,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // sourceMeta is the metadata key that records an instance's source. The source is the service name
@@ -116,10 +117,7 @@ func shownPath(path string) string {
 	} else if escape := strings.IndexByte(name, '%'); escape >= 0 {
 		path = strings.TrimSuffix(path, name[escape:]) + "..."
 	}
-	if len(path) > maxShownPath {
-		path = path[:maxShownPath] + "..."
-	}
-	return strings.ToValidUTF8(path, "?")
+	return strings.ToValidUTF8(wording.Cut(path, maxShownPath, "..."), "?")
 }
 
 // catalogName converts a service's name into one that DNS can resolve.

@@ -2,11 +2,11 @@ package snapshots
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // planTokens returns the snapshot view with the ACL tokens that the restore must leave, and reports
@@ -60,7 +60,7 @@ func addToken(listed *[]apitype.UndoneToken, count *int, t *acl.Token) {
 }
 
 func describeToken(t *acl.Token) apitype.UndoneToken {
-	out := apitype.UndoneToken{AccessorID: t.Accessor, Description: strings.ToValidUTF8(t.Description[:min(len(t.Description), maxDescriptionBytes)], "")}
+	out := apitype.UndoneToken{AccessorID: t.Accessor, Description: wording.ValidStart(t.Description, maxDescriptionBytes)}
 	if nodes := t.Grants.NodeIdentities; len(nodes) > 0 {
 		out.Node = nodes[0].Node
 	}

@@ -277,7 +277,7 @@ func first[T any](list []T, n int) []T { return list[:min(len(list), n)] }
 func shorten(text string) string {
 	text = strings.ReplaceAll(strings.TrimSpace(text), "\n", "; ")
 	if len(text) > maxTextBytes {
-		return strings.ToValidUTF8(text[:maxTextBytes], "") + "..."
+		return wording.ValidStart(text, maxTextBytes) + "..."
 	}
 	return text
 }

@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // maxShown is how many bytes of a value an error shows.
@@ -125,7 +127,7 @@ func shown(v any) string {
 	switch v := v.(type) {
 	case string:
 		if len(v) > maxShown {
-			return strconv.Quote(strings.ToValidUTF8(v[:maxShown], "")) + "…"
+			return strconv.Quote(wording.ValidStart(v, maxShown)) + "…"
 		}
 		return strconv.Quote(v)
 	case bool, json.Number:

@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"strconv"
 	"unicode"
+
+	"github.com/muster-sd/muster/internal/text/wording"
 )
 
 // Kind is the type of a value.
@@ -95,8 +97,5 @@ func illegalCharacter(c rune) string {
 
 // excerpt quotes the start of text.
 func excerpt(text string) string {
-	if start := fmt.Sprintf("%.40s", text); start != text {
-		text = start + "…"
-	}
-	return strconv.Quote(text)
+	return strconv.Quote(wording.Shorten(text, 40, "…"))
 }

@@ -42,11 +42,20 @@ func Shorten(text string, characters int, mark string) string {
 
 // ShortenBytes is like [Shorten] for a limit in bytes. It does not split a UTF-8 character.
 func ShortenBytes(text string, bytes int, mark string) string {
+	for 0 < bytes && bytes < len(text) && !utf8.RuneStart(text[bytes]) {
+		bytes--
+	}
+	return Cut(text, bytes, mark)
+}
+
+// Cut is like [ShortenBytes], but cuts exactly at the limit, even within a character. It is for text
+// that may not be UTF-8.
+func Cut(text string, bytes int, mark string) string {
 	if len(text) <= bytes {
 		return text
 	}
-	for bytes > 0 && !utf8.RuneStart(text[bytes]) {
-		bytes--
-	}
 	return text[:bytes] + mark
 }
+
+// ValidStart returns the start of text, up to a limit in bytes, without any invalid UTF-8.
+func ValidStart(text string, bytes int) string { return strings.ToValidUTF8(Cut(text, bytes, ""), "") }

@@ -18,6 +18,10 @@ func TestWording(t *testing.T) {
 		{ShortenBytes("äöü", 4, "..."), "äö..."},
 		{ShortenBytes("äöü", 3, "..."), "ä..."},
 		{ShortenBytes("äöü", 1, "..."), "..."},
+		{Cut("äöü", 6, "..."), "äöü"},
+		{Cut("äöü", 3, "..."), "ä\xc3..."},
+		{ValidStart("äöü", 3), "ä"},
+		{ValidStart("a\xffb", 9), "ab"},
 	} {
 		if c.got != c.want {
 			t.Errorf("got %q, want %q", c.got, c.want)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/text/wording"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/session"
 )
@@ -67,10 +68,7 @@ func (r *Report) Print(w io.Writer) {
 			continue
 		}
 		line := fmt.Sprintf("session %s on node %q holds %.200q", s.ID, s.Node, h.first)
-		if h.count > 1 {
-			line += fmt.Sprintf(" and %d more", h.count-1)
-		}
-		holders = append(holders, line)
+		holders = append(holders, wording.ListOf([]string{line}, h.count, 1))
 	}
 	if len(r.drains)+len(holders) > 0 {
 		fmt.Fprintln(w, "WHAT RETURNS")
