@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/overview"
+	"github.com/muster-sd/muster/health/verdict"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
 
@@ -56,6 +57,22 @@ func healthOverview(c *call) (any, error) {
 	}
 	c.setMeta(meta, true)
 	return out, nil
+}
+
+// judgeOverview returns the verdict on a datacenter's health. It combines the overview r with the
+// doctor's recent examination, which all callers share.
+func (c *call) judgeOverview(o mvcc.ReadOptions, r *apitype.Overview) *verdict.Result {
+	if o.AsOf.Asked() {
+		return r.Judge(nil, "that is possible only for the present")
+	}
+	d, err := c.h.Doctor.Examine(c.r.Context(), mvcc.ReadOptions{Token: o.Token, Datacenter: o.Datacenter}, apitype.Examination{Recent: true})
+	switch {
+	case mvcc.CodeOf(err) == mvcc.Denied:
+		return r.Judge(nil, apitype.ExaminationDenied)
+	case err != nil:
+		return r.Judge(nil, err.Error())
+	}
+	return r.Judge(&d, "")
 }
 
 // readDespiteOutage runs a query, and falls back to a stale read if the leader fails. The stale
