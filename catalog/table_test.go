@@ -23,7 +23,7 @@ func encode(dst []byte, row any) []byte {
 	return append(fmt.Appendf(dst, "%T", row), b...)
 }
 
-func newJournal() *mvcc.Journal { return &mvcc.Journal{Encode: encode} }
+func newJournal() *mvcc.Journal { return &mvcc.Journal{Meter: unmetered{}, Encode: encode} }
 
 // op is one operation in a transaction.
 type op func(*catalog.Txn)
@@ -515,3 +515,9 @@ func addressOwner(t catalog.Table, q *catalog.AddressQuery, w *mvcc.Watch) (*cat
 	}
 	return nil, index
 }
+
+// unmetered is a [mvcc.Meter] for which rows use no memory.
+type unmetered struct{}
+
+func (unmetered) Measure(any) uint32                  { return 0 }
+func (unmetered) Changed(mvcc.Change, uint32, uint32) {}

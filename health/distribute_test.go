@@ -43,7 +43,7 @@ func newRandomService(r *rand.Rand) *randomService {
 }
 
 func (s *randomService) tables() (catalog.Table, Table) {
-	j := &mvcc.Journal{Encode: func(b []byte, _ any) []byte { return b }}
+	j := &mvcc.Journal{Meter: Unmetered{}, Encode: func(b []byte, _ any) []byte { return b }}
 	instances, checks := catalog.NewTable().Txn(j, 1), NewTable().Txn(j, 1)
 	instances.SetNode(catalog.Node{Name: "n"})
 	for i, in := range s.instances {
@@ -228,7 +228,7 @@ func TestPolicyKeepsTheRatioOfWarningAndPassing(t *testing.T) {
 }
 
 func TestAddressPrefersTheLiveNode(t *testing.T) {
-	j := &mvcc.Journal{Encode: func(b []byte, _ any) []byte { return b }}
+	j := &mvcc.Journal{Meter: Unmetered{}, Encode: func(b []byte, _ any) []byte { return b }}
 	nodes, checks := catalog.NewTable().Txn(j, 1), NewTable()
 	for _, name := range []string{"a", "b"} {
 		nodes.SetNode(catalog.Node{Name: name, Address: "192.0.2.1"})
@@ -249,3 +249,9 @@ func TestAddressPrefersTheLiveNode(t *testing.T) {
 		last = index
 	}
 }
+
+// Unmetered is a [mvcc.Meter] for which rows use no memory.
+type Unmetered struct{}
+
+func (Unmetered) Measure(any) uint32                  { return 0 }
+func (Unmetered) Changed(mvcc.Change, uint32, uint32) {}

@@ -76,7 +76,7 @@ func (s *mixedService) clone() *mixedService {
 
 func (s *mixedService) entries() []Entry {
 	instances, checks := s.tables()
-	x := checks.Txn(&mvcc.Journal{Encode: func(b []byte, _ any) []byte { return b }}, 2)
+	x := checks.Txn(&mvcc.Journal{Meter: Unmetered{}, Encode: func(b []byte, _ any) []byte { return b }}, 2)
 	for i, in := range s.instances {
 		switch s.states[i] {
 		case "drained":

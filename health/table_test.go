@@ -22,7 +22,7 @@ func encode(dst []byte, row any) []byte {
 	return append(fmt.Appendf(dst, "%T", row), b...)
 }
 
-func newJournal() *mvcc.Journal { return &mvcc.Journal{Encode: encode} }
+func newJournal() *mvcc.Journal { return &mvcc.Journal{Meter: health.Unmetered{}, Encode: encode} }
 
 // op is a change in a transaction.
 type op func(*health.Txn)

@@ -28,7 +28,7 @@ func encode(dst []byte, row any) []byte {
 	panic(fmt.Sprintf("a row of type %T", row))
 }
 
-func newJournal() *mvcc.Journal { return &mvcc.Journal{Encode: encode} }
+func newJournal() *mvcc.Journal { return &mvcc.Journal{Meter: unmetered{}, Encode: encode} }
 
 // do applies a command of any type, and returns its result. The result is true for commands without
 // a precondition.
@@ -484,3 +484,9 @@ func TestMayHaveChanged(t *testing.T) {
 		}
 	}
 }
+
+// unmetered is a [mvcc.Meter] for which rows use no memory.
+type unmetered struct{}
+
+func (unmetered) Measure(any) uint32                  { return 0 }
+func (unmetered) Changed(mvcc.Change, uint32, uint32) {}

@@ -39,9 +39,9 @@ type openTable struct {
 // if a new leader's clock is behind. A read-only transaction may pass nil for rows.
 func (v *View) begin(rows *rowEncoder, index uint64, at int64) *Txn {
 	tx := &Txn{base: v, index: index, at: max(at, v.At)}
-	tx.opened = tx.inline[:0]
+	tx.opened, tx.journal.Meter = tx.inline[:0], (*meter)(tx)
 	if rows != nil {
-		tx.journal.Encode, tx.journal.Meter = rows.journaled, (*meter)(tx)
+		tx.journal.Encode = rows.journaled
 	}
 	return tx
 }

@@ -22,7 +22,7 @@ func newStore() *store { return &store{Table: acl.NewTable()} }
 // apply applies a command at the next index. If the command fails, the table is unchanged.
 func (s *store) apply(cmd any) error {
 	s.index++
-	x := s.Txn(&mvcc.Journal{Encode: func(b []byte, row any) []byte { return fmt.Appendf(b, "%v", row) }}, s.index)
+	x := s.Txn(&mvcc.Journal{Meter: unmetered{}, Encode: func(b []byte, row any) []byte { return fmt.Appendf(b, "%v", row) }}, s.index)
 	var err error
 	switch c := cmd.(type) {
 	case *acl.Install:
@@ -366,3 +366,9 @@ func TestReadersWake(t *testing.T) {
 		t.Errorf("woken %v, index %d after %d", woken, now, before)
 	}
 }
+
+// unmetered is a [mvcc.Meter] for which rows use no memory.
+type unmetered struct{}
+
+func (unmetered) Measure(any) uint32                  { return 0 }
+func (unmetered) Changed(mvcc.Change, uint32, uint32) {}

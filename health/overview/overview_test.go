@@ -24,7 +24,7 @@ type edit func(*catalog.Txn, *health.Txn)
 func after(edits ...edit) *world {
 	w := &world{Catalog: catalog.NewTable(), Health: health.NewTable()}
 	for i, do := range edits {
-		j := &mvcc.Journal{Encode: func(dst []byte, row any) []byte { return fmt.Appendf(dst, "%v", row) }}
+		j := &mvcc.Journal{Meter: unmetered{}, Encode: func(dst []byte, row any) []byte { return fmt.Appendf(dst, "%v", row) }}
 		c, h := w.Catalog.Txn(j, uint64(i+1)), w.Health.Txn(j, uint64(i+1))
 		do(c, h)
 		w.Step = Step{At: int64(i+1) * 1000, Catalog: c.Commit(), Health: h.Commit(), Changes: j.Changes()}
@@ -294,3 +294,9 @@ func TestRememberAddsACrashLoop(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, crashed)
 	}
 }
+
+// unmetered is a [mvcc.Meter] for which rows use no memory.
+type unmetered struct{}
+
+func (unmetered) Measure(any) uint32                  { return 0 }
+func (unmetered) Changed(mvcc.Change, uint32, uint32) {}

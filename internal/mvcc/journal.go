@@ -19,7 +19,7 @@ type Journal struct {
 	// Encode appends the canonical encoding of row to dst. The first byte of the encoding
 	// identifies the type of the row.
 	Encode func(dst []byte, row any) []byte
-	// Meter tracks the memory that the changed rows use. It may be nil.
+	// Meter tracks the memory that the changed rows use.
 	Meter Meter
 
 	buf     []byte
@@ -44,11 +44,7 @@ type Meter interface {
 // stamp computes the hash and the sizes that a map stores with a new row.
 func (j *Journal) stamp(row any) stamp {
 	j.buf = j.Encode(j.buf[:0], row)
-	s := stamp{sum: HashRow(j.buf), size: uint32(len(j.buf))}
-	if j.Meter != nil {
-		s.memory = j.Meter.Measure(row)
-	}
-	return s
+	return stamp{sum: HashRow(j.buf), size: uint32(len(j.buf)), memory: j.Meter.Measure(row)}
 }
 
 // add records a change. old and now hold the hash and the sizes of the row before and after the
@@ -63,9 +59,7 @@ func (j *Journal) add(c Change, old, now stamp) {
 	} else if c.After == nil {
 		j.addedRows--
 	}
-	if j.Meter != nil {
-		j.Meter.Changed(c, old.memory, now.memory)
-	}
+	j.Meter.Changed(c, old.memory, now.memory)
 }
 
 // Growth returns by how much the transaction changes the number of rows and their encoded size.

@@ -75,7 +75,7 @@ func TestJournalCoalesces(t *testing.T) {
 }
 
 func TestJournalOfTwoTables(t *testing.T) {
-	j := &mvcc.Journal{Encode: encodeBoth}
+	j := &mvcc.Journal{Meter: unmetered{}, Encode: encodeBoth}
 	rows, others := mvcc.New[*row]().Txn(j), mvcc.New[*other]().Txn(j)
 	rows.Set("a", &row{"a", 1})
 	others.Set("a", &other{2})

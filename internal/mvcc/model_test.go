@@ -24,7 +24,7 @@ func encode(dst []byte, r any) []byte {
 	return fmt.Appendf(dst, "\x07%q=%d", v.key, v.n)
 }
 
-func newJournal() *mvcc.Journal { return &mvcc.Journal{Encode: encode} }
+func newJournal() *mvcc.Journal { return &mvcc.Journal{Meter: unmetered{}, Encode: encode} }
 
 // recount computes the state hash of a model from all of its rows.
 func recount(model map[string]int) mvcc.Hash {
@@ -248,3 +248,9 @@ func checkJournal(t *testing.T, j *mvcc.Journal, before, after map[string]int, c
 		}
 	}
 }
+
+// unmetered is a [mvcc.Meter] for which rows use no memory.
+type unmetered struct{}
+
+func (unmetered) Measure(any) uint32                  { return 0 }
+func (unmetered) Changed(mvcc.Change, uint32, uint32) {}
