@@ -1,7 +1,7 @@
 package agent
 
 import (
-	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 
 	"github.com/muster-sd/muster/agent/auth/secondary"
@@ -31,24 +31,24 @@ type protocol struct {
 func serves(c *config.Config, p *config.Protocol) bool { return c.Server && len(p.Addrs) > 0 }
 
 // Token is like token, and waits for the primary datacenter if necessary.
-func (p protocol) Token(secret string, conn *tls.ConnectionState) (string, error) {
-	return p.token(secret, conn, true)
+func (p protocol) Token(secret string, verified [][]*x509.Certificate) (string, error) {
+	return p.token(secret, verified, true)
 }
 
 // token returns the secret of the ACL token to use for a client. That is the secret that the client
 // has sent, or else the token that the configuration maps to the client's verified certificate, or
-// else the protocol's default token. conn may be nil.
+// else the protocol's default token. verified holds the verified chains of that certificate.
 //
 // If wait is false, it fails with [mvcc.NotReady] instead of waiting for the primary datacenter.
-func (p protocol) token(secret string, conn *tls.ConnectionState, wait bool) (string, error) {
+func (p protocol) token(secret string, verified [][]*x509.Certificate, wait bool) (string, error) {
 	if secret != "" || !p.config.ACL.Enabled {
 		return secret, nil
 	}
 	c := p.settings(p.reload.running.Load())
-	if conn == nil || len(conn.VerifiedChains) == 0 {
+	if len(verified) == 0 {
 		return c.Token, nil
 	}
-	name := conn.VerifiedChains[0][0].Subject.CommonName
+	name := verified[0][0].Subject.CommonName
 	accessor := c.CertificateTokens[name]
 	if accessor == "" {
 		return c.Token, nil

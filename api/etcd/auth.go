@@ -25,7 +25,7 @@ func (s *server) token(ctx context.Context) (string, error) {
 	if !s.ACLEnabled {
 		return "", nil
 	}
-	return s.Tokens.Token(secretOf(ctx), clientOf(ctx).tls)
+	return s.Tokens.Token(secretOf(ctx), clientOf(ctx).verified)
 }
 
 // denial logs why a call was denied, and returns the etcd error that makes the client react
@@ -42,7 +42,7 @@ func (s *server) denial(ctx context.Context, reason error) error {
 		if _, err := s.Store.Resolve(secret); err != nil {
 			return rpctypes.ErrGRPCInvalidAuthToken
 		}
-	} else if cs := clientOf(ctx).tls; cs == nil || len(cs.VerifiedChains) == 0 {
+	} else if len(clientOf(ctx).verified) == 0 {
 		return rpctypes.ErrGRPCUserEmpty
 	}
 	return rpctypes.ErrGRPCPermissionDenied

@@ -4,7 +4,7 @@ package etcd
 
 import (
 	"context"
-	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"log/slog"
 	"net"
@@ -44,9 +44,9 @@ type Config struct {
 
 // Tokens maps the credentials of clients to ACL tokens.
 type Tokens interface {
-	// Token returns a client's ACL token. secret is empty if the client sent none, and cs is nil
-	// without TLS.
-	Token(secret string, cs *tls.ConnectionState) (string, error)
+	// Token returns a client's ACL token. secret is empty if the client sent none, and verified
+	// holds the verified chains of the client's certificate, if it presented one.
+	Token(secret string, verified [][]*x509.Certificate) (string, error)
 }
 
 // Port records the outcomes of the requests at the etcd port.

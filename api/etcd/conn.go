@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"io"
 	"net"
@@ -55,6 +56,7 @@ func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) 
 	c.client = client{Client: grpcbudget.NewClient(conn), address: conn.RemoteAddr().String()}
 	if secure, ok := conn.(*tls.Conn); ok {
 		c.client.tls = new(secure.ConnectionState())
+		c.client.verified = c.client.tls.VerifiedChains
 	}
 	// Close the connection shortly after shutdown begins. The gRPC server cannot stop while it is
 	// still waiting for the rest of a client's HTTP/2 preface.
@@ -75,8 +77,9 @@ func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) 
 // and net/http get the connection, so neither knows about it.
 type client struct {
 	*grpcbudget.Client
-	address string
-	tls     *tls.ConnectionState
+	address  string
+	tls      *tls.ConnectionState
+	verified [][]*x509.Certificate // the verified chains of the client's certificate
 
 	allowance allowance
 	// openCalls counts the connection's streams and waiting Lock and Campaign calls. See

@@ -3,6 +3,7 @@ package zookeeper
 import (
 	"crypto/sha1"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -39,12 +40,12 @@ func (u fixedPermissions) CheckExists(string) error { return u.err }
 func (u fixedPermissions) CheckRead(string) error   { return u.err }
 func (u fixedPermissions) CheckOp(*znode.Op) error  { return u.err }
 
-// credentials holds the identities, token secret and TLS state that a connection has presented. A
-// value is immutable; authenticating replaces it with a copy.
+// credentials holds the identities, token secret and certificate that a connection has presented.
+// A value is immutable; authenticating replaces it with a copy.
 type credentials struct {
 	identities []znode.Identity
 	secret     string
-	tls        *tls.ConnectionState
+	verified   [][]*x509.Certificate // the verified chains of the client's certificate
 }
 
 // socketCredentials returns the client's address and verified certificate.
@@ -54,9 +55,8 @@ func socketCredentials(socket net.Conn) *credentials {
 		c.identities = append(c.identities, znode.Identity{Scheme: znode.SchemeIP, ID: addr.Addr().Unmap().WithZone("").String()})
 	}
 	if secure, ok := socket.(*tls.Conn); ok {
-		c.tls = new(secure.ConnectionState())
-		if chains := c.tls.VerifiedChains; len(chains) > 0 {
-			for _, id := range subjectIDs(chains[0][0]) {
+		if c.verified = secure.ConnectionState().VerifiedChains; len(c.verified) > 0 {
+			for _, id := range subjectIDs(c.verified[0][0]) {
 				c.identities = append(c.identities, znode.Identity{Scheme: znode.SchemeX509, ID: id})
 			}
 		}
@@ -102,7 +102,7 @@ func (c *conn) resolveAccess(wait bool) access {
 	a := access{Permissions: fixedPermissions{}, caller: znode.Caller{Identities: creds.identities}}
 	if tokens := c.server.config.Tokens; tokens != nil {
 		var err error
-		a.Permissions, err = tokens.Authorize(creds.secret, creds.tls, wait)
+		a.Permissions, err = tokens.Authorize(creds.secret, creds.verified, wait)
 		if err != nil {
 			a.Permissions = fixedPermissions{err}
 		}

@@ -3,7 +3,7 @@ package zookeeper
 
 import (
 	"context"
-	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"log/slog"
 	"net"
@@ -45,9 +45,10 @@ type Store interface {
 // Tokens resolves the credentials of clients to ACL tokens.
 type Tokens interface {
 	// Authorize returns the current permissions of the token with the given secret. If secret is
-	// empty, it returns the permissions of a connection with the given TLS state, which may be nil.
-	// Unless wait is set, it returns [ErrUndecided] instead of blocking.
-	Authorize(secret string, state *tls.ConnectionState, wait bool) (Permissions, error)
+	// empty, it returns the permissions of a client whose certificate has the given verified
+	// chains. A client without a certificate has none. Unless wait is set, Authorize returns
+	// [ErrUndecided] instead of blocking.
+	Authorize(secret string, verified [][]*x509.Certificate, wait bool) (Permissions, error)
 	// SASLToken returns the secret of a SASL user's token, or "" if none is configured.
 	SASLToken(user string) (string, error)
 }

@@ -1,7 +1,7 @@
 package integration_test
 
 import (
-	"crypto/tls"
+	"crypto/x509"
 	"sync/atomic"
 	"testing"
 
@@ -22,7 +22,7 @@ func (allowAll) CheckOp(*znode.Op) error  { return nil }
 type tokensFunc func(secret string, wait bool) error
 
 func (tokensFunc) SASLToken(string) (string, error) { return "", nil }
-func (f tokensFunc) Authorize(secret string, _ *tls.ConnectionState, wait bool) (zookeeper.Permissions, error) {
+func (f tokensFunc) Authorize(secret string, _ [][]*x509.Certificate, wait bool) (zookeeper.Permissions, error) {
 	return allowAll{}, f(secret, wait)
 }
 
