@@ -60,7 +60,7 @@ func (tx *Txn) storeSharedResults(c *shared.Results) {
 func (tx *Txn) expireShared(c *shared.Expire) {
 	for _, e := range c.Timers {
 		switch check := tx.shared().Check(c.Node, e.Timer.CheckID); {
-		case !check.Runs(e.Timer):
+		case check == nil || !check.Runs(e.Timer):
 		case e.Timer.Removal:
 			tx.serviceGone(c.Node, tx.Health().Check(c.Node, check.ID).ServiceID)
 		default:

@@ -40,16 +40,6 @@ type Member struct {
 	Since uint64 `codec:"Since"`
 }
 
-// Member returns the member whose server has the given node ID, or the zero value. n may be nil.
-func (n *Node) Member(id string) Member {
-	if n != nil {
-		if i := slices.IndexFunc(n.Members, func(m Member) bool { return m.ID == id }); i >= 0 {
-			return n.Members[i]
-		}
-	}
-	return Member{}
-}
-
 // MemberNames returns the sorted names of the members. The list is never nil.
 func (n *Node) MemberNames() []string {
 	names := make([]string, len(n.Members))
@@ -60,12 +50,9 @@ func (n *Node) MemberNames() []string {
 	return names
 }
 
-// Others returns a new list of all members except the server with the given node ID. n may be nil.
-func (n *Node) Others(id string) (others []Member) {
-	if n == nil {
-		return nil
-	}
-	for _, m := range n.Members {
+// Others returns a new list of all members except the server with the given node ID.
+func Others(members []Member, id string) (others []Member) {
+	for _, m := range members {
 		if m.ID != id {
 			others = append(others, m)
 		}
@@ -147,9 +134,9 @@ type Timer struct {
 	Since   uint64 `codec:"Since"`
 }
 
-// Timers yields the check's running timers with their full durations. c may be nil.
+// Timers yields the check's running timers with their full durations.
 func (c *Check) Timers(yield func(Timer, time.Duration) bool) {
-	if c == nil || (c.TTLSince != 0 && !yield(Timer{c.ID, false, c.TTLSince}, c.Definition.TTL)) {
+	if c.TTLSince != 0 && !yield(Timer{c.ID, false, c.TTLSince}, c.Definition.TTL) {
 		return
 	}
 	if c.RemovalSince != 0 {
@@ -157,7 +144,7 @@ func (c *Check) Timers(yield func(Timer, time.Duration) bool) {
 	}
 }
 
-// Runs reports whether a timer is still running. c may be nil.
+// Runs reports whether a timer is still running.
 func (c *Check) Runs(t Timer) bool {
 	for running := range c.Timers {
 		if running == t {

@@ -7,7 +7,7 @@ import (
 
 func TestRunner(t *testing.T) {
 	all := &Node{Members: []Member{{ID: "a"}, {ID: "b"}, {ID: "c"}}}
-	rest, counts := &Node{Members: all.Others("c")}, map[string]int{}
+	rest, counts := &Node{Members: Others(all.Members, "c")}, map[string]int{}
 	for n := range 3000 {
 		c := &Check{ID: fmt.Sprint("service:web-", n)}
 		before, after := all.Runner(c).ID, rest.Runner(c).ID

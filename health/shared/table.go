@@ -46,6 +46,16 @@ func (t Table) Members(node string, w *mvcc.Watch) []Member {
 	return nil
 }
 
+// Member returns the member of a shared node whose server has the given node ID, or the zero value.
+func (t Table) Member(node, id string) Member {
+	for _, m := range t.Members(node, nil) {
+		if m.ID == id {
+			return m
+		}
+	}
+	return Member{}
+}
+
 // Nodes returns all nodes, ordered by name.
 func (t Table) Nodes(w *mvcc.Watch) []*Node { return mvcc.Collect(t.nodes, "", w) }
 

@@ -62,7 +62,7 @@ func (x *Txn) update(name string, change func(*Node)) {
 // Join adds a member to an existing node, replacing any member with the same ID.
 func (x *Txn) Join(c *Join) {
 	x.update(c.Node, func(n *Node) {
-		n.Members, n.MembersIndex = append(n.Others(c.Member.ID), Member{c.Member.ID, c.Member.Name, x.index}), x.index
+		n.Members, n.MembersIndex = append(Others(n.Members, c.Member.ID), Member{c.Member.ID, c.Member.Name, x.index}), x.index
 	})
 }
 
@@ -70,7 +70,7 @@ func (x *Txn) Join(c *Join) {
 // command was created.
 func (x *Txn) Leave(c *Leave) {
 	if n := x.Node(c.Node); n != nil && slices.Contains(n.Members, c.Member) {
-		x.update(c.Node, func(n *Node) { n.Members, n.MembersIndex = n.Others(c.Member.ID), x.index })
+		x.update(c.Node, func(n *Node) { n.Members, n.MembersIndex = Others(n.Members, c.Member.ID), x.index })
 	}
 }
 

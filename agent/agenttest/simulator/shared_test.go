@@ -132,7 +132,7 @@ func (c *clients) registerSharedTTL(ctx context.Context, r *rand.Rand) (*lease, 
 func (h *history) checkSharedNode(r *rand.Rand) {
 	h.await("all servers are members", probeTime, func() error {
 		for _, s := range h.present() {
-			if h.reference.current().Shared.Node(sharedNode, nil).Member(s.id).ID == "" {
+			if h.reference.current().Shared.Member(sharedNode, s.id).ID == "" {
 				return fmt.Errorf("%s is none", s.name)
 			}
 		}

@@ -53,7 +53,7 @@ const (
 // resolve to an allowed address at another member.
 func (c *checks) confirm(ctx context.Context, j *job, slow bool) bool {
 	for began := time.Now(); ; {
-		others := c.view().Shared.Node(c.name, nil).Others(c.cfg.Self.ID)
+		others := shared.Others(c.view().Shared.Members(c.name, nil), c.cfg.Self.ID)
 		taker, failures := c.askOthers(ctx, j.check, others, slow)
 		switch {
 		case taker != "":

@@ -32,7 +32,7 @@ func (m *Member) moveAll(ctx context.Context, node string) {
 	var stayed map[string]moveFailure
 	for pause := gatherTime; backoff.Sleep(ctx, pause); pause = heartbeatInterval {
 		m.finishMoves(ctx)
-		if m.view().Shared.Node(node, nil).Member(m.cfg.Self.ID).ID != "" {
+		if m.view().Shared.Member(node, m.cfg.Self.ID).ID != "" {
 			stayed = m.movePass(ctx, node, stayed)
 			m.setUnmoved(stayed)
 		}

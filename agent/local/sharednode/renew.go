@@ -16,17 +16,17 @@ import (
 // Heartbeat restarts the TTL of an existing member. It returns false if the server is not a member,
 // so that the command must go through the Raft log.
 func (t *Timers) Heartbeat(c *shared.Join) bool {
-	row := t.Machine.View().Shared.Node(c.Node, nil)
-	m := row.Member(c.Member.ID)
+	table := t.Machine.View().Shared
+	m := table.Member(c.Node, c.Member.ID)
 	if m.ID == "" || m.Name != c.Member.Name {
 		return false
 	}
-	n := t.of(row.Name)
+	n := t.of(table.Node(c.Node, nil).Name)
 	if n == nil {
 		return true
 	}
 	n.lastHeartbeat.Store(new(time.Now()))
-	return n.members.Renew(m, memberTTL) && t.Machine.View().Shared.Node(c.Node, nil).Member(m.ID) == m
+	return n.members.Renew(m, memberTTL) && t.Machine.View().Shared.Member(c.Node, m.ID) == m
 }
 
 // Report handles an update of a TTL check whose status stays the same: it restarts the TTL, and
@@ -65,8 +65,8 @@ func (t *Timers) Register(c *shared.Register) bool {
 // changed meanwhile.
 func (t *Timers) restart(c *shared.Check, removal bool) bool {
 	n := t.of(c.Node)
-	for timer, length := range countedTimers(c) {
-		if n != nil && (removal || !timer.Removal) && !n.trackerOf(timer).Renew(timer, min(length, maxTimer)) {
+	for timer, length := range c.Timers {
+		if n != nil && countsDown(c) && (removal || !timer.Removal) && !n.trackerOf(timer).Renew(timer, min(length, maxTimer)) {
 			return false
 		}
 	}

@@ -106,7 +106,7 @@ func (c *checks) logResults(v *state.View, results []shared.Result) {
 		if r.TakenBy != "" {
 			c.cfg.Metrics.CountOfNode("muster.shared.takeovers", c.name)
 			c.cfg.Logger.Warn("cannot reach the target of a shared check; reassigning the check to another member", "check", r.CheckID,
-				"member", c.view().Shared.Node(c.name, nil).Member(r.TakenBy).Name)
+				"member", c.view().Shared.Member(c.name, r.TakenBy).Name)
 		} else if r.Status == health.Critical && (v.Health.Check(c.name, r.CheckID).Status != r.Status || !v.Shared.Check(c.name, r.CheckID).HasResult) {
 			c.cfg.Logger.Warn("a shared check is now critical", "check", r.CheckID, "output", r.Output)
 		}

@@ -179,19 +179,13 @@ func (n *nodeTimers) expireMembers(ctx context.Context, members []shared.Member)
 	return nil
 }
 
-// countedTimers yields the timers of a check that the leader should count down, with their
-// durations. c may be nil.
+// countsDown reports whether the leader should count down the timers of a check.
 //
-// It yields none for a check that has no TTL and no result yet. The state starts the removal timer
+// It should not for a check that has no TTL and no result yet. The state starts the removal timer
 // at the registration, but the instance must not be removed before its check has run. The state
 // machine cannot apply this rule itself, because replaying the log entries of earlier releases has
 // to give the same state.
-func countedTimers(c *shared.Check) iter.Seq2[shared.Timer, time.Duration] {
-	if c != nil && c.Definition.TTL <= 0 && !c.HasResult {
-		c = nil
-	}
-	return c.Timers
-}
+func countsDown(c *shared.Check) bool { return c.Definition.TTL > 0 || c.HasResult }
 
 // changedTimers returns a function for [deadline.Source.Changes], which lists the timers that have
 // changed since its previous call. If the parameter removal is true, the function lists
@@ -203,11 +197,15 @@ func (n *nodeTimers) changedTimers(removal bool, observe func(*state.View, *mvcc
 		v, changes := n.Machine.View(), map[shared.Timer]time.Duration{}
 		observe(v, w)
 		for old, now := range v.Shared.Diff(seen, n.name, w) {
-			for timer := range old.Timers {
-				changes[timer] = 0
+			if old != nil {
+				for timer := range old.Timers {
+					changes[timer] = 0
+				}
 			}
-			for timer, length := range countedTimers(now) {
-				changes[timer] = min(length, maxTimer)
+			if now != nil && countsDown(now) {
+				for timer, length := range now.Timers {
+					changes[timer] = min(length, maxTimer)
+				}
 			}
 		}
 		seen = v.Shared
@@ -220,7 +218,7 @@ func (n *nodeTimers) expireTimers(ctx context.Context, timers []shared.Timer) er
 	v, byCause := n.Machine.View(), map[string][]shared.Expiry{}
 	for _, timer := range timers {
 		c := v.Shared.Check(n.name, timer.CheckID)
-		if !c.Runs(timer) || v.Epoch() != n.epoch {
+		if c == nil || !c.Runs(timer) || v.Epoch() != n.epoch {
 			continue
 		}
 		e, cause := shared.Expiry{Timer: timer}, "deregister_critical_service_after"
