@@ -18,11 +18,11 @@ type aclFilter struct {
 	visibility string
 }
 
-// function returns the filter as a function, or nil if f is nil, which means that the caller may
-// read the whole result.
+// function returns the filter as a function. If f is nil, the caller may read the whole result, and
+// the function removes nothing.
 func (f *aclFilter) function() filter {
 	if f == nil {
-		return nil
+		return func(whole any) (any, bool) { return whole, false }
 	}
 	return f.apply
 }

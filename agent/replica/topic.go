@@ -199,8 +199,9 @@ func (s *Store) nextVersion(t *topic, view *state.View, f *aclFilter, watch *mvc
 // successor returns the version that follows old and has the given value. It includes the recent
 // differences that lead to that value. old may be nil.
 func successor(old *version, value any, viewIndex uint64, event subscription.Event) (*version, error) {
-	if old == nil {
-		old = &version{}
+	isFirst := old == nil
+	if isFirst {
+		old = &version{Result: &subscription.Result{}}
 	}
 	result, difference, err := subscription.Diff(old.Result, value)
 	if err != nil {
@@ -208,7 +209,7 @@ func successor(old *version, value any, viewIndex uint64, event subscription.Eve
 	}
 	next := &version{Result: result, viewIndex: viewIndex, event: event}
 	switch {
-	case old.Result == nil: // no earlier result to compute a difference from
+	case isFirst: // no earlier result to compute a difference from
 	case old.Checksum == result.Checksum:
 		next.steps = old.steps
 	case difference.Size() < result.Bytes:

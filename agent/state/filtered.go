@@ -1,6 +1,6 @@
 package state
 
-// QueryFiltered executes q and passes the result through an ACL filter, which may be nil.
+// QueryFiltered executes q and passes the result through an ACL filter.
 //
 // Unlike [View.Query], it returns an error for a purged value only if that value remains after
 // filtering. An error for a hidden key would reveal that the key exists, and would prevent the
@@ -10,9 +10,7 @@ func (v *View) QueryFiltered(q any, filter func(any) (any, bool)) (value any, re
 	if err != nil {
 		return nil, false, err
 	}
-	if filter != nil {
-		a.Value, removed = filter(a.Value)
-	}
+	a.Value, removed = filter(a.Value)
 	if v.present != nil && containsPurged(a.Value) {
 		return nil, false, purgedError(v.Index)
 	}

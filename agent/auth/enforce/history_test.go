@@ -50,6 +50,9 @@ func (s *server) readAt(token string, index uint64, q any) string {
 		s.t.Fatal(err)
 	}
 	q, f, err := s.Authorize(then, token, q)
+	if f == nil {
+		f = func(whole any) (any, bool) { return whole, false }
+	}
 	var value any
 	if err == nil {
 		value, _, err = then.QueryFiltered(q, f)

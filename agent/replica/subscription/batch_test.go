@@ -85,7 +85,7 @@ func TestBatchDeclinesWhatExceedsItsLimit(t *testing.T) {
 
 func TestStreamedResultArrivesInSmallReplies(t *testing.T) {
 	list := instances(3000)
-	result, _, err := Diff(nil, list)
+	result, _, err := Diff(&Result{}, list)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func TestStreamedResultArrivesInSmallReplies(t *testing.T) {
 }
 
 func TestStreamStopsAtTheFirstError(t *testing.T) {
-	result, _, _ := Diff(nil, instances(3000))
+	result, _, _ := Diff(&Result{}, instances(3000))
 	gone, sends := errors.New("the agent is gone"), 0
 	w := Writer{Send: func([]byte, bool) error {
 		sends++

@@ -29,11 +29,9 @@ type run struct {
 	copied       bool
 }
 
-// Diff returns a Result for value, and the difference from old to that result. old may be nil.
+// Diff returns a Result for value, and the difference from old to that result. The zero Result has
+// no entries, and serves as old for the first result.
 func Diff(old *Result, value any) (*Result, Difference, error) {
-	if old == nil {
-		old = &Result{}
-	}
 	rest, entries := split(value)
 	r := &Result{Value: value, entries: entries, digests: make([]digest, len(entries))}
 	d, h := Difference{result: r}, digester{hash: sha256.New()}

@@ -19,7 +19,7 @@ func TestListsSurviveWrapping(t *testing.T) {
 		{&catalog.Services{}, catalog.ServiceTags{{Name: "db", Tags: []string{}}, {Name: "web", Tags: []string{"a"}}}},
 		{&health.ServiceQuery{}, []health.Entry{{Node: node, Service: service}}},
 	} {
-		_, difference, err := encodedDiff(nil, Wrap(c.list))
+		_, difference, err := encodedDiff(&Result{}, Wrap(c.list))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,7 +43,7 @@ func TestPatchListRejectsEntriesWithoutTheirRow(t *testing.T) {
 		{&catalog.Services{}, health.Entry{}},
 	} {
 		valid := health.Entry{Node: &catalog.Node{}, Service: &catalog.Service{}, Checks: []*health.Check{{}}}
-		_, difference, _ := encodedDiff(nil, []health.Entry{c.entry, valid})
+		_, difference, _ := encodedDiff(&Result{}, []health.Entry{c.entry, valid})
 		if _, got, err := PatchList(nil, c.q, difference); err == nil {
 			t.Errorf("%T: got %v from %+v, want an error", c.q, got, c.entry)
 		}

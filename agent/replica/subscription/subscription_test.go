@@ -2,6 +2,7 @@ package subscription
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -54,14 +55,14 @@ type pair struct {
 // difference.
 func (p *pair) send(t *testing.T, q, value any) int {
 	t.Helper()
-	next, difference, err := encodedDiff(p.server, value)
+	next, difference, err := encodedDiff(cmp.Or(p.server, &Result{}), value)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if p.agent, err = Patch(p.agent, q, difference); err != nil {
 		t.Fatal(err)
 	}
-	whole, fromNothing, _ := encodedDiff(nil, value)
+	whole, fromNothing, _ := encodedDiff(&Result{}, value)
 	if again, err := next.Whole().Encode(); err != nil || !bytes.Equal(again, fromNothing) {
 		t.Fatalf("the whole result has %d bytes (%v), but the difference from nothing has %d", len(again), err, len(fromNothing))
 	}
@@ -142,10 +143,10 @@ func TestDifferenceDoesNotGrowWithTheService(t *testing.T) {
 }
 
 func TestDifferenceFromAnotherResult(t *testing.T) {
-	base, _, _ := encodedDiff(nil, instances(3))
+	base, _, _ := encodedDiff(&Result{}, instances(3))
 	_, difference, _ := encodedDiff(base, instances(4))
-	other, _, _ := encodedDiff(nil, append(instances(2), instance(2, "other")))
-	shorter, _, _ := encodedDiff(nil, instances(2))
+	other, _, _ := encodedDiff(&Result{}, append(instances(2), instance(2, "other")))
+	shorter, _, _ := encodedDiff(&Result{}, instances(2))
 	for _, old := range []*Result{nil, other, shorter} {
 		if r, err := Patch(old, &health.ServiceQuery{}, difference); r != nil || !errors.Is(err, ErrMismatch) {
 			t.Errorf("got %v, %v", r, err)
@@ -178,7 +179,7 @@ func TestMessages(t *testing.T) {
 }
 
 func FuzzMessages(f *testing.F) {
-	base, whole, _ := encodedDiff(nil, instances(3))
+	base, whole, _ := encodedDiff(&Result{}, instances(3))
 	_, difference, _ := encodedDiff(base, instances(4))
 	f.Add(whole)
 	f.Add(difference)

@@ -105,7 +105,7 @@ func (c *slowSubscription) Query(ctx context.Context, _ string, r *rpc.QueryRequ
 			if err := trickle(ctx, r, time.Minute); err != nil {
 				return err
 			}
-			result, _, _ := subscription.Diff(nil, &catalog.Node{Name: "n"})
+			result, _, _ := subscription.Diff(&subscription.Result{}, &catalog.Node{Name: "n"})
 			out.Stream(&subscription.Event{Kind: subscription.Changed, Number: q.Number, Index: 5, Changed: 5}, result.Whole())
 		}
 		out.Write(&subscription.Event{Kind: subscription.Confirmed, Number: request.Serial, Index: 5})

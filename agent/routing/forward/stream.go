@@ -202,7 +202,7 @@ func (b *subscriber) nextRequest() *subscription.Request {
 func (b *subscriber) offer(m *member) subscription.Query {
 	var base *subscription.Result
 	if earlier := b.store.lastResponse(m.q, []byte(m.query), m.token); earlier != nil && !m.offered {
-		base, _, _ = subscription.Diff(nil, earlier.value)
+		base, _, _ = subscription.Diff(&subscription.Result{}, earlier.value)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
