@@ -3,6 +3,8 @@ package kv
 import (
 	"fmt"
 	"time"
+
+	"github.com/muster-sd/muster/internal/mvcc"
 )
 
 // lock writes an entry and locks it for the session o.Session. The caller must have checked that
@@ -47,7 +49,7 @@ func (x *Txn) unlock(o *TxnOp) error {
 // also returns the fencing token, and the caller must have checked that the session exists.
 func (x *Txn) Write(c *Write) (done bool, fence uint64) {
 	if c.Lock != "" {
-		if lock, _ := x.entries.Get(c.Lock); lock.checkFence(c.Lock, c.FencingToken) != nil {
+		if x.checkFence(c.Lock, c.FencingToken) != nil {
 			return false, 0
 		}
 	}
@@ -63,10 +65,10 @@ func (x *Txn) Write(c *Write) (done bool, fence uint64) {
 	return true, fence
 }
 
-// checkFence returns an error unless e is locked with the given fencing token. e may be nil.
-func (e *Entry) checkFence(key string, fence uint64) error {
-	switch {
-	case e == nil || e.Session == "":
+// checkFence returns an error unless key is locked with the given fencing token.
+func (x *Txn) checkFence(key string, fence uint64) error {
+	switch e, ok := x.entries.Get(key); {
+	case !ok || e.Session == "":
 		return fmt.Errorf("failed fence check for key %q, the key is not locked", key)
 	case e.FencingToken != fence:
 		return fmt.Errorf("failed fence check for key %q, its fencing token is %d, not %d", key, e.FencingToken, fence)
@@ -108,25 +110,19 @@ func (x *Txn) RenewFencingTokens() {
 	for _, p := range x.held.Prefix("") {
 		e := *p.Row
 		e.FencingToken = x.index
-		x.replace(p.Row, &e)
+		x.store(&e)
 	}
 }
 
 func heldKey(session, key string) string { return session + "\x00" + key }
 
-// updateDerived updates the secondary indexes of locked keys and of keys with a TTL when the entry
-// now replaces old. Either entry may be nil.
-func (x *Txn) updateDerived(old, now *Entry) {
-	switch {
-	case now != nil && now.TTL != 0:
-		x.withTTL.Set(now.Key, now)
-	case old != nil && old.TTL != 0:
-		x.withTTL.Delete(old.Key)
+// setIndexed adds an entry to the secondary indexes of locked keys and of keys with a TTL, or
+// removes it from them.
+func (x *Txn) setIndexed(e *Entry, indexed bool) {
+	if e.TTL != 0 {
+		mvcc.Load(&x.withTTL, e.Key, e, indexed)
 	}
-	if old != nil && old.Session != "" && (now == nil || now.Session != old.Session) {
-		x.held.Delete(heldKey(old.Session, old.Key))
-	}
-	if now != nil && now.Session != "" {
-		x.held.Set(heldKey(now.Session, now.Key), now)
+	if e.Session != "" {
+		mvcc.Load(&x.held, heldKey(e.Session, e.Key), e, indexed)
 	}
 }

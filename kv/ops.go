@@ -147,7 +147,7 @@ func (x *Txn) read(o *TxnOp) ([]*Entry, error) {
 		}
 		return x.withoutValue(o.Key), nil
 	case VerbCheckFence:
-		if err := e.checkFence(o.Key, o.Index); err != nil {
+		if err := x.checkFence(o.Key, o.Index); err != nil {
 			return nil, err
 		}
 		return x.withoutValue(o.Key), nil

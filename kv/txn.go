@@ -113,7 +113,7 @@ func (x *Txn) unchanged(old, e *Entry) bool {
 	if old.TTLIndex != e.TTLIndex {
 		same := *old
 		same.copyTTL(e)
-		x.replace(old, &same)
+		x.store(&same)
 	}
 	return true
 }
@@ -123,11 +123,13 @@ func (e *Entry) copyTTL(o *Entry) {
 	e.TTL, e.TTLIndex, e.TTLStartedAt = o.TTL, o.TTLIndex, o.TTLStartedAt
 }
 
-// replace stores now in place of old without raising the table's index. It is for changes to a TTL
+// store writes an entry without raising the table's index. On its own, it is for changes to a TTL
 // or a fencing token, which keep the entry's ModifyIndex.
-func (x *Txn) replace(old, now *Entry) {
-	x.entries.Set(now.Key, now)
-	x.updateDerived(old, now)
+func (x *Txn) store(e *Entry) {
+	if old, ok := x.entries.Set(e.Key, e); ok {
+		x.setIndexed(old, false)
+	}
+	x.setIndexed(e, true)
 }
 
 // CAS applies a [CAS] command, and reports whether the entry was written.
@@ -151,7 +153,7 @@ func (x *Txn) Delete(c *Delete) {
 func (x *Txn) remove(key string) bool {
 	old, ok := x.entries.Delete(key)
 	if ok {
-		x.updateDerived(old, nil)
+		x.setIndexed(old, false)
 	}
 	return ok
 }
@@ -218,12 +220,10 @@ func (x *Txn) Reap(c *Reap) {
 func (x *Txn) Load(before, after any) bool {
 	switch r := cmp.Or(after, before).(type) {
 	case *Entry:
-		old, _ := x.entries.Get(r.Key)
-		mvcc.Load(&x.entries, r.Key, r, after != nil)
 		if after == nil {
-			x.updateDerived(old, nil)
+			x.remove(r.Key)
 		} else {
-			x.updateDerived(old, r)
+			x.store(r)
 		}
 		x.last = max(x.last, r.ModifyIndex)
 	case *Tombstone:
@@ -246,8 +246,7 @@ func (x *Txn) Load(before, after any) bool {
 // put stores e. If e is a new entry, put removes the tombstone of its key, because e has a higher
 // index. The tombstone of a deleted tree is kept, because it also covers other keys.
 func (x *Txn) put(e *Entry) {
-	old, _ := x.entries.Set(e.Key, e)
-	x.updateDerived(old, e)
+	x.store(e)
 	if e.Version == 1 {
 		if d, ok := x.tombstones.Get(e.Key); ok && !d.Tree {
 			x.tombstones.Delete(e.Key)

@@ -52,10 +52,14 @@ func (tx *Txn) checkGone(node, id string) {
 	}
 }
 
-// checkChanged applies the effects of writing the check now in place of old, which may be nil. It
-// raises the index of each service whose health either version affects. If the check has become
-// critical, it ends the sessions that depend on the check.
-func (tx *Txn) checkChanged(old, now *health.Check) {
+// storeCheck writes a check. If that changes the check, storeCheck raises the index of each service
+// whose health either version affects. If the check has become critical, it ends the sessions that
+// depend on the check.
+func (tx *Txn) storeCheck(c health.Check) {
+	old, now := tx.Health().SetCheck(c)
+	if now == nil {
+		return
+	}
 	if old != nil && old.ServiceID != now.ServiceID {
 		tx.touchServicesOfCheck(old)
 	}
@@ -102,9 +106,7 @@ func (tx *Txn) updateSessionChecks(s *session.Session, status health.Status, is 
 		}
 		told := *c
 		told.Status, told.Output = status, fmt.Sprintf("Session '%s' %s", s.ID, is)
-		if old, now := tx.Health().SetCheck(told); now != nil {
-			tx.checkChanged(old, now)
-		}
+		tx.storeCheck(told)
 	}
 }
 

@@ -68,7 +68,13 @@ func (v *View) Growth(cmd any) Growth {
 // servers' memory is full. It updates newChecks, which counts the checks that the command has added
 // so far, by node and instance.
 func (v *View) exemptBytes(c mvcc.Change, newChecks map[[2]string]int) int {
-	growth := max(rowBytes(c.After)-rowBytes(c.Before), 0)
+	if c.After == nil {
+		return 0
+	}
+	growth := rowBytes(c.After)
+	if c.Before != nil {
+		growth = max(growth-rowBytes(c.Before), 0)
+	}
 	switch after := c.After.(type) {
 	case *health.Check:
 		owner := [2]string{after.Node, after.ServiceID}

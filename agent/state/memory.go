@@ -123,11 +123,8 @@ func (m *meter) Changed(c mvcc.Change, before, after uint32) {
 	m.memory.retired += int64(before)
 }
 
-// rowBytes estimates the memory of a row and its index entries. row may be nil.
+// rowBytes estimates the memory of a row and its index entries.
 func rowBytes(row any) int {
-	if row == nil {
-		return 0
-	}
 	if indexes := rowSpecOf(row).indexes; indexes != nil {
 		return QueryResultSize(row) + indexes(row)
 	}

@@ -134,9 +134,7 @@ func (tx *Txn) registerCheck(c health.Check) *mvcc.Error {
 		}
 		c.ServiceName, c.ServiceTags = s.Name, s.Tags
 	}
-	if old, now := tx.Health().SetCheck(c); now != nil {
-		tx.checkChanged(old, now)
-	}
+	tx.storeCheck(c)
 	return nil
 }
 

@@ -165,9 +165,7 @@ func (k *registrationKeeper) keepChecks(node string) {
 	}
 	checks, _ := k.current.Health.NodeChecks(&health.NodeChecks{Node: node}, nil)
 	for _, c := range checks {
-		if old, now := k.Health().SetCheck(*c); now != nil {
-			k.checkChanged(old, now)
-		}
+		k.storeCheck(*c)
 	}
 }
 

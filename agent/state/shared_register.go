@@ -112,7 +112,7 @@ func (v *View) admitShared(c *shared.Register) error {
 		}
 	}
 	own := len(c.Checks)
-	if !c.Replace && !resetsChecks(c, old) {
+	if !c.Replace && (old == nil || !resetsChecks(c, old)) {
 		own = v.Health.CountChecks(c.Node, c.ServiceID) + added
 	}
 	switch n := v.Shared.Node(c.Node, nil); {
@@ -139,7 +139,12 @@ func (tx *Txn) registerShared(c *shared.Register) error {
 	case c.Service != nil:
 		s := *c.Service
 		s.Node, s.ID = node, c.ServiceID
-		tx.setSharedService(old, &s)
+		tx.Catalog().SetService(s)
+		if old == nil {
+			tx.shared().InstanceAdded(node)
+			break
+		}
+		tx.noteReplacement(old, &s)
 		if resetsChecks(c, old) {
 			for _, check := range tx.Health().ChecksOf(node, s.ID) {
 				tx.checkGone(node, check.ID)
@@ -164,18 +169,15 @@ func (tx *Txn) registerShared(c *shared.Register) error {
 }
 
 // resetsChecks reports whether the registration c discards the checks of the existing instance old,
-// because it registers a different process under the same ID. old may be nil.
+// because it registers a different process under the same ID.
 func resetsChecks(c *shared.Register, old *catalog.Service) bool {
-	return c.ResetIfMoved && old != nil && c.Service != nil && !shared.SameInstance(old, c.Service)
+	return c.ResetIfMoved && c.Service != nil && !shared.SameInstance(old, c.Service)
 }
 
-// setSharedService writes the instance s of a shared node in place of old, which may be nil. If s
-// replaces a healthy instance of another process, it records a [shared.Replacement].
-func (tx *Txn) setSharedService(old, s *catalog.Service) {
-	tx.Catalog().SetService(*s)
+// noteReplacement records a [shared.Replacement] if the instance s of a shared node has replaced
+// old, a healthy instance of another process.
+func (tx *Txn) noteReplacement(old, s *catalog.Service) {
 	switch {
-	case old == nil:
-		tx.shared().InstanceAdded(s.Node)
 	case shared.SameInstance(old, s):
 	case slices.ContainsFunc(tx.Health().ChecksOf(s.Node, s.ID), isCritical):
 		tx.shared().ForgetReplacement(s.Node, s.ID)

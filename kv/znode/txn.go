@@ -186,15 +186,16 @@ func (x *Txn) store(path string, n *Node) {
 	} else {
 		old, _ = x.nodes.Set(nodeKey(path), n)
 	}
-	x.setIndexed(old, false)
-	x.setIndexed(n, true)
+	if old != nil {
+		x.setIndexed(old, false)
+	}
+	if n != nil {
+		x.setIndexed(n, true)
+	}
 }
 
-// setIndexed adds a node, which may be nil, to the derived maps or removes it from them.
+// setIndexed adds a node to the derived maps or removes it from them.
 func (x *Txn) setIndexed(n *Node, indexed bool) {
-	if n == nil {
-		return
-	}
 	if n.Owner != 0 {
 		mvcc.Load(x.ephemerals, numberKey(n.Owner)+n.Path, n, indexed)
 	}

@@ -147,7 +147,7 @@ func (k *worker) storeClaims(ctx context.Context, view *state.View) {
 	}
 	for service, claim := range claims {
 		switch stored := view.Bridges.Claim(k.name, service); {
-		case claim.Equal(stored):
+		case stored != nil && claim.Equal(stored):
 		case full && stored == nil:
 			complete = false
 		default:
