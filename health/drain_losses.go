@@ -37,7 +37,7 @@ func (d *drainCount) taken(service string, p *TrafficPolicy) losses {
 			if l.ports[key] == nil {
 				l.ports[key] = &portLoss{name: port.Name}
 			}
-			l.ports[key].hadPercentage = l.ports[key].hadPercentage || p.hasPercentage(s)
+			l.ports[key].hadPercentage = l.ports[key].hadPercentage || p.shareOf(s) > 0
 		}
 	}
 	return l
@@ -51,7 +51,7 @@ func (l losses) keep(s *catalog.Service, p *TrafficPolicy) {
 	for i := 0; len(l.ports) > 0 && i < len(s.Ports); i++ {
 		switch key := fold(s.Ports[i].Name); {
 		case l.ports[key] == nil:
-		case p.hasPercentage(s):
+		case p.shareOf(s) > 0:
 			delete(l.ports, key)
 		default:
 			l.ports[key].keptWithoutPercentage = true

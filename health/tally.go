@@ -71,7 +71,7 @@ func (t Table) tallyService(c catalog.Table, service string) *serviceTally {
 		drained := traffic.drained(e.Service)
 		instances[n] = talliedInstance{
 			service: e.Service, node: e.Node.Name, status: e.countedStatus(), inMaintenance: e.InMaintenance(),
-			drained: drained, withDrain: t.drains.of(e.Service) != nil, canary: !drained && traffic.policy.canary(e.Service),
+			drained: drained, withDrain: t.drains.of(e.Service) != nil, canary: !drained && isCanaryShare(traffic.policy.shareOf(e.Service)),
 		}
 	}
 	return newServiceTally(instances, traffic.failOpen)
