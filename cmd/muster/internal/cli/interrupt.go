@@ -5,15 +5,18 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 )
 
+// handlesInterrupts records whether the command handles interrupts itself. Like the signal
+// handlers, it belongs to the process.
+var handlesInterrupts atomic.Bool
+
 // UntilInterrupted returns a context that is canceled when the process receives SIGINT, SIGTERM or
 // one of the signals in more. It is for commands that must clean up before they exit.
-func (s Streams) UntilInterrupted(more ...os.Signal) (context.Context, context.CancelFunc) {
-	if s.handlesInterrupts != nil {
-		s.handlesInterrupts.Store(true)
-	}
+func (Streams) UntilInterrupted(more ...os.Signal) (context.Context, context.CancelFunc) {
+	handlesInterrupts.Store(true)
 	return signal.NotifyContext(context.Background(), append(more, os.Interrupt, syscall.SIGTERM)...)
 }
 
@@ -30,7 +33,7 @@ func (s Streams) reportInterrupt() (end func()) {
 		select {
 		case <-done:
 		case <-received:
-			if !s.handlesInterrupts.Load() {
+			if !handlesInterrupts.Load() {
 				fmt.Fprintln(s.Err, "Error: interrupted while waiting for the agent")
 				exitByInterrupt()
 			}

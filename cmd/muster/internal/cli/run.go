@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"sync/atomic"
 	"time"
 )
 
@@ -23,7 +22,7 @@ const (
 // was invoked.
 func (c *Command) Run(program string, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	out := &output{Writer: stdout}
-	code := c.runRoot(Streams{In: stdin, Out: &escaper{to: out}, Err: stderr, AsConsul: calledConsul(program), program: program, handlesInterrupts: new(atomic.Bool)}, args)
+	code := c.runRoot(Streams{In: stdin, Out: &escaper{to: out}, Err: stderr, AsConsul: calledConsul(program), program: program}, args)
 	return out.check(code, stderr)
 }
 

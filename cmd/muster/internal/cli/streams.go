@@ -5,7 +5,6 @@ import (
 	"io"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 )
 
 // Streams are the standard streams of a command. Results go to Out; errors, warnings and notices
@@ -19,9 +18,6 @@ type Streams struct {
 	AsConsul bool
 	// program is the path by which the binary was invoked.
 	program string
-	// handlesInterrupts records whether the command handles interrupts itself. It is shared by
-	// all copies of the Streams, and may be nil.
-	handlesInterrupts *atomic.Bool
 }
 
 // ProgramName returns "consul" or "muster", depending on how the binary was invoked.
