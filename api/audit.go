@@ -187,7 +187,10 @@ func (c *call) auditCommand(cmd any, result health.Result) {
 	if c.audit == nil {
 		return
 	}
-	c.audit.describeACL(cmd, result.ACL)
+	c.audit.describeACL(cmd)
+	if result.ACL != nil {
+		c.audit.written = *result.ACL
+	}
 	switch cmd := cmd.(type) {
 	case *acl.SetToken:
 		if cmd.Create && c.rest != "" { // a clone; c.rest names the source token

@@ -8,8 +8,8 @@ import (
 )
 
 // describeACL records in the audit entry whether cmd creates or updates an ACL object, and which
-// object. It ignores other commands. stored is the object as the server stored it, and may be nil.
-func (e *auditEntry) describeACL(cmd any, stored *acl.Row) {
+// object. It ignores other commands.
+func (e *auditEntry) describeACL(cmd any) {
 	create := true
 	switch cmd := cmd.(type) {
 	case *acl.SetToken:
@@ -29,9 +29,6 @@ func (e *auditEntry) describeACL(cmd any, stored *acl.Row) {
 	e.Action = "update"
 	if create {
 		e.Action = "create"
-	}
-	if stored != nil {
-		e.written = *stored
 	}
 }
 

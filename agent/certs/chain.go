@@ -7,16 +7,21 @@ import (
 	"slices"
 )
 
-// findWeakestIssuer sets m.weakestIssuer, the CA certificate that expires first in the chain of the
-// agent's certificate. It builds the chain from CertFile and the trusted CAs.
-func (m *material) findWeakestIssuer() {
+// findOwnExpiries sets m.ownExpiries from the agent's certificate, and from the CA certificate that
+// expires first in its chain. It builds the chain from CertFile and the trusted CAs.
+func (m *material) findOwnExpiries() {
 	candidates := slices.Clone(m.trusted)
 	for _, der := range m.own.Certificate[1:] {
 		if c, err := x509.ParseCertificate(der); err == nil { // peers would reject an unparsable one at once
 			candidates = append(candidates, c)
 		}
 	}
-	m.weakestIssuer = weakestIssuer(m.own.Leaf, candidates)
+	m.ownExpiries = []Expiring{{File: m.CertFile, At: m.own.Leaf.NotAfter}}
+	if c := weakestIssuer(m.own.Leaf, candidates); c != nil && slices.Contains(m.trusted, c) {
+		m.ownExpiries = append(m.ownExpiries, Expiring{File: cmp.Or(m.CAFile, m.CAPath), CA: true, At: c.NotAfter})
+	} else if c != nil {
+		m.ownExpiries = append(m.ownExpiries, Expiring{File: m.CertFile, Issuer: c.Subject.String(), At: c.NotAfter})
+	}
 }
 
 // weakestIssuer returns the CA certificate that expires first in the longest-lived chain of c. It
@@ -51,18 +56,10 @@ func signed(issuer, c *x509.Certificate) bool {
 }
 
 // expiries returns when the agent's certificate, its chain and the last trusted CA expire.
-func (m *material) expiries() (all []Expiring) {
-	caFile := cmp.Or(m.CAFile, m.CAPath)
-	if m.own != nil {
-		all = append(all, Expiring{File: m.CertFile, At: m.own.Leaf.NotAfter})
-	}
-	if c := m.weakestIssuer; c != nil && slices.Contains(m.trusted, c) {
-		all = append(all, Expiring{File: caFile, CA: true, At: c.NotAfter})
-	} else if c != nil {
-		all = append(all, Expiring{File: m.CertFile, Issuer: c.Subject.String(), At: c.NotAfter})
-	}
+func (m *material) expiries() []Expiring {
+	all := slices.Clone(m.ownExpiries)
 	if at := m.lastAuthority(); !at.IsZero() {
-		all = append(all, Expiring{File: caFile, CA: true, At: at})
+		all = append(all, Expiring{File: cmp.Or(m.CAFile, m.CAPath), CA: true, At: at})
 	}
 	return all
 }

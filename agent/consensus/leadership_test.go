@@ -87,7 +87,8 @@ func TestLeaderAwaitsServing(t *testing.T) {
 		if synctest.Wait(); !n.Leading() {
 			t.Error("does not lead once it may serve")
 		}
-		n.endTerm(nil)
+		serving, _ := n.currentLeaderTerm()
+		n.endTerm(serving)
 		ended := n.beginTerm()
 		synctest.Wait()
 		n.endTerm(ended)

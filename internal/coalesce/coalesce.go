@@ -46,8 +46,8 @@ type batch[T any] struct {
 	err   error // value and err are set before done is closed
 
 	joined  int
-	awaited int           // number of callers to wait for before calling Ask
-	full    chan struct{} // closed when joined reaches awaited; may be nil
+	awaited int           // number of callers to wait for before calling Ask, or zero
+	full    chan struct{} // closed when joined reaches awaited
 
 	left   int                // number of callers that have given up
 	cancel context.CancelFunc // cancels the call to Ask; nil until that call starts
@@ -71,11 +71,11 @@ func (g *Group[T]) Do(ctx context.Context) (T, error) {
 		return g.Ask(ctx)
 	}
 	if g.next == nil {
-		g.next = &batch[T]{done: make(chan struct{})}
+		g.next = &batch[T]{done: make(chan struct{}), full: make(chan struct{})}
 	}
 	mine := g.next
 	mine.joined++
-	if mine.full != nil && mine.joined == mine.awaited {
+	if mine.joined == mine.awaited {
 		close(mine.full)
 	}
 	if !g.running {
@@ -158,13 +158,12 @@ func (g *Group[T]) gather() {
 		g.mu.Unlock()
 		return
 	}
-	full := make(chan struct{})
-	next.awaited, next.full = expected, full
+	next.awaited = expected
 	g.mu.Unlock()
 	timer := time.NewTimer(gatherTime)
 	defer timer.Stop()
 	select {
-	case <-full:
+	case <-next.full:
 	case <-timer.C:
 	}
 }

@@ -109,7 +109,7 @@ func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, err
 	if l == nil || l.host.dead {
 		// Wait for one round trip before refusing. Otherwise a caller that retries at once would
 		// keep virtual time from advancing.
-		h.network.wait(nil, time.Now().Add(2*h.network.latency), ctx.Done())
+		h.network.wait(ctx, new(signal), time.Now().Add(2*h.network.latency))
 		return nil, dialError(to, os.NewSyscallError("connect", syscall.ECONNREFUSED))
 	}
 	near := h.connect(l.host, to)
@@ -152,7 +152,7 @@ func (h *Host) handshake(ctx context.Context, to netip.AddrPort) error {
 		case !time.Now().Before(until):
 			return nil
 		}
-		n.wait(&n.mended, until, ctx.Done())
+		n.wait(ctx, &n.mended, until)
 	}
 }
 

@@ -2,6 +2,7 @@ package memnet
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"net"
 	"net/netip"
@@ -63,7 +64,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		if len(l.backlog) > 0 {
 			resume = l.host.paused
 		}
-		l.host.network.wait(&l.changed, resume, nil)
+		l.host.network.wait(context.Background(), &l.changed, resume)
 	}
 	c := l.backlog[0]
 	l.backlog = l.backlog[1:]

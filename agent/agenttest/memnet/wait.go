@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"context"
 	"net/netip"
 	"os"
 	"time"
@@ -16,17 +17,13 @@ func (s *signal) broadcast() {
 	}
 }
 
-// wait blocks until s is broadcast, the time until is reached, or done is closed. Each of the three
-// may be nil or zero. The caller must hold the network's mutex, which wait releases while it
-// blocks.
-func (n *Network) wait(s *signal, until time.Time, done <-chan struct{}) {
-	var changed <-chan struct{}
-	if s != nil {
-		if s.c == nil {
-			s.c = make(chan struct{})
-		}
-		changed = s.c
+// wait blocks until s is broadcast, the time until is reached, or ctx is done. A zero time sets no
+// limit. The caller must hold the network's mutex, which wait releases while it blocks.
+func (n *Network) wait(ctx context.Context, s *signal, until time.Time) {
+	if s.c == nil {
+		s.c = make(chan struct{})
 	}
+	changed := s.c
 	n.mu.Unlock()
 	defer n.mu.Lock()
 	var expired <-chan time.Time
@@ -38,7 +35,7 @@ func (n *Network) wait(s *signal, until time.Time, done <-chan struct{}) {
 	select {
 	case <-changed:
 	case <-expired:
-	case <-done:
+	case <-ctx.Done():
 	}
 }
 
@@ -76,7 +73,7 @@ func (in *inbox) await(held func() time.Time) error {
 				next = due
 			}
 		}
-		in.host.network.wait(&in.changed, next, nil)
+		in.host.network.wait(context.Background(), &in.changed, next)
 	}
 }
 

@@ -207,8 +207,14 @@ type usage struct {
 }
 
 func (e *evidence) judgeMember(m *gossip.Member, u usage, v *conclusion) {
+	if e.judged == nil {
+		e.judged = map[string]time.Time{}
+	}
+	e.judged[m.ID] = cmp.Or(e.judged[m.ID], e.now)
 	a := e.agents[m.ID]
-	e.noteReturn(m.ID, a)
+	if a != nil {
+		a.noteReturn(e.judged[m.ID])
+	}
 	switch {
 	case m.Status != gossip.Alive:
 		e.judgeAbsent(m, u, v)
@@ -225,14 +231,10 @@ func (e *evidence) judgeMember(m *gossip.Member, u usage, v *conclusion) {
 
 // noteReturn records when an agent has come back from a restart while the server is waiting for
 // consumers. The agent's clients could not poll while it was down, so their time to poll again
-// counts from its return. An agent that started before the server first considered it gets no such
-// extension. The member's state may be nil.
-func (e *evidence) noteReturn(id string, a *memberState) {
-	if e.judged == nil {
-		e.judged = map[string]time.Time{}
-	}
-	e.judged[id] = cmp.Or(e.judged[id], e.now)
-	if a != nil && a.returned.IsZero() && a.started.After(e.judged[id]) {
+// counts from its return. An agent that started before the server first considered it, at the time
+// judged, gets no such extension.
+func (a *memberState) noteReturn(judged time.Time) {
+	if a.returned.IsZero() && a.started.After(judged) {
 		a.returned = a.started
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/muster-sd/muster/internal/limit/memory"
 )
@@ -100,7 +101,7 @@ type Body struct {
 }
 
 // Encode waits until the budget has room for body, and returns an encoded message with the fields
-// of both head and body. head may be nil.
+// of both head and body.
 func Encode(ctx context.Context, budget *memory.Budget, head proto.Message, body Body) (*Encoded, error) {
 	client := clientOf(ctx)
 	reservation, err := budget.Reserve(ctx, memory.Claim{Bytes: body.Bytes, Key: body.Key, Abort: client.Abort})
@@ -142,7 +143,7 @@ func Message(ctx context.Context, budget *memory.Budget, m proto.Message) (any, 
 	if size <= memory.Small {
 		return m, nil
 	}
-	return Encode(ctx, budget, nil, Body{Bytes: size, Parts: func(yield func(proto.Message) bool) { yield(m) }})
+	return Encode(ctx, budget, &emptypb.Empty{}, Body{Bytes: size, Parts: func(yield func(proto.Message) bool) { yield(m) }})
 }
 
 // minPooled is the minimum capacity of the buffers that Encode creates. It is large enough that

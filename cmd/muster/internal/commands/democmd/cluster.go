@@ -58,7 +58,7 @@ func (c *cluster) startMissing() (started []string, err error) {
 		return nil, errors.New("the demo is stopping")
 	}
 	ensure := func(name string, start func() (*part, error)) {
-		if c.parts[name].alive() {
+		if p := c.parts[name]; p != nil && p.alive() {
 			return
 		}
 		p, failed := start()
@@ -90,7 +90,7 @@ func (c *cluster) await(ctx context.Context, test func(context.Context) error) e
 	defer cancel()
 	for {
 		for _, n := range nodes {
-			if !c.part(n.name).alive() {
+			if p := c.part(n.name); p == nil || !p.alive() {
 				return fmt.Errorf("the agent %s exited; its log ends with:\n%s", n.name, n.lastLines(c.dir))
 			}
 		}

@@ -29,11 +29,8 @@ func newPart(kill, wait func() error) *part {
 	return p
 }
 
-// alive reports whether the part, which may be nil, is running.
+// alive reports whether the part is running.
 func (p *part) alive() bool {
-	if p == nil {
-		return false
-	}
 	select {
 	case <-p.ended:
 		return false

@@ -1,6 +1,7 @@
 package migratecmd
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -71,7 +72,7 @@ func (p *plan) compareCatalog(from, to *side) {
 			for _, id := range mesh {
 				p.report(skip, "instance", h.node.Name+"/"+id, noMesh)
 			}
-			p.changeNode(to, createOrUpdate(to.hosts[name] != nil), copied.changeFrom(to.hosts[name]))
+			p.changeNode(to, createOrUpdate(to.hosts[name] != nil), copied.changeFrom(cmp.Or(to.hosts[name], &host{})))
 		}
 	}
 }

@@ -135,13 +135,10 @@ type nodeChange struct {
 	deregister []catalog.Deregister
 }
 
-// changeFrom returns the writes that turn old, which may be nil, into h. Node checks are written
-// before the instances, and each instance is written or deleted together with its checks. An
-// unhealthy instance therefore never looks healthy between two writes.
+// changeFrom returns the writes that turn old into h. Node checks are written before the instances,
+// and each instance is written or deleted together with its checks. An unhealthy instance therefore
+// never looks healthy between two writes.
 func (h *host) changeFrom(old *host) nodeChange {
-	if old == nil {
-		old = &host{}
-	}
 	change := nodeChange{name: h.node.Name}
 	checks := map[string][]health.Check{} // by instance ID; "" is the node
 	differs := map[string]bool{"": !h.node.Equal(&old.node)}

@@ -99,7 +99,9 @@ func newObjectSet(c *migration.Contents) *objectSet {
 		r.CreateIndex, r.ModifyIndex = 0, 0
 		o := s.add(migration.BindingRule, r.ID, "", r.ID, func(b *migration.Import) { b.ACL.Rules = append(b.ACL.Rules, *r) })
 		s.link(o, migration.AuthMethod, acl.Link{ID: r.AuthMethod})
-		o.unsupported = cmp.Or(o.unsupported, unusableRule(r, methods[r.AuthMethod]))
+		if method := methods[r.AuthMethod]; method != nil {
+			o.unsupported = cmp.Or(o.unsupported, unusableRule(r, method))
+		}
 	}
 	for _, t := range c.Tokens {
 		t.CreateIndex, t.ModifyIndex = 0, 0
@@ -123,10 +125,10 @@ func newObjectSet(c *migration.Contents) *objectSet {
 }
 
 // unusableRule returns the reason why a binding rule cannot be evaluated with its auth method, or
-// "" if there is none. method may be nil. Consul stores such rules, but in Muster the rule would
-// deny every login through that method.
+// "" if there is none. Consul stores such rules, but in Muster the rule would deny every login
+// through that method.
 func unusableRule(r *acl.BindingRule, method *acl.AuthMethod) string {
-	if method == nil || (&acl.SetAuthMethod{Method: *method}).Validate() != nil { // the problem is reported for the auth method instead
+	if (&acl.SetAuthMethod{Method: *method}).Validate() != nil { // the problem is reported for the auth method instead
 		return ""
 	}
 	if err := r.Fits(method); err != nil {

@@ -59,7 +59,7 @@ func TestInstanceIsWrittenWithItsChecks(t *testing.T) {
 	all.addService(catalog.Service{Node: "h", ID: "web", Name: "web"})
 	all.addCheck(health.Check{Node: "h", ID: "up", ServiceID: "web"})
 	copied, _ := all["h"].mirror(migration.FromConsul)
-	r := copied.changeFrom(nil).register
+	r := copied.changeFrom(&host{}).register
 	if len(r) != 2 || r[0].Service != nil || r[0].Checks[0].ID != migration.Mirror || r[1].Service.ID != "web" || r[1].Checks[0].ID != "up" {
 		t.Errorf("got the registrations %+v", r)
 	}
