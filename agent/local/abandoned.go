@@ -62,7 +62,7 @@ func (t *table) occupant(s *service, at netip.AddrPort) registration.Occupant {
 	o := registration.Occupant{Service: s.row}
 	for id := range t.owned[s.row.ID] {
 		c := t.checks[id]
-		o.LostPort = o.LostPort || (s.source == fromClient && c.runner.LostPort(at))
+		o.LostPort = o.LostPort || (s.source == fromClient && c.runner != nil && c.runner.LostPort(at))
 		o.Expires = o.Expires || c.def.DeregisterCriticalServiceAfter > 0
 	}
 	return o
@@ -73,7 +73,9 @@ func (t *table) occupant(s *service, at netip.AddrPort) registration.Occupant {
 func (t *table) forgetLostPorts(p *plan) {
 	for instance := range p.services {
 		for _, id := range t.checksOf(instance) {
-			t.checks[id].runner.ForgetLostPort()
+			if runner := t.checks[id].runner; runner != nil {
+				runner.ForgetLostPort()
+			}
 		}
 	}
 }

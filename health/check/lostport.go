@@ -42,9 +42,9 @@ func (l *lostPort) note(found result) {
 
 // LostPort reports whether the check has found the port addr closed after its target had responded.
 // That stays true for [registrationLag] after the port has opened again, because the new listener
-// may be another application that has not registered yet. r may be nil.
+// may be another application that has not registered yet.
 func (r *Runner) LostPort(addr netip.AddrPort) bool {
-	if r == nil || r.poll == nil {
+	if r.poll == nil {
 		return false
 	}
 	r.poll.mu.Lock()
@@ -54,9 +54,9 @@ func (r *Runner) LostPort(addr netip.AddrPort) bool {
 }
 
 // ForgetLostPort tells the runner that the check's instance has registered again, so the port still
-// belongs to that instance. r may be nil.
+// belongs to that instance.
 func (r *Runner) ForgetLostPort() {
-	if r == nil || r.poll == nil {
+	if r.poll == nil {
 		return
 	}
 	r.poll.mu.Lock()

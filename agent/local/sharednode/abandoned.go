@@ -98,6 +98,9 @@ func (m *Member) askRunners(ctx context.Context, v *state.View, instances []*cat
 func (m *Member) answerLostPort(p probe) probeResult {
 	stored, _ := m.runners.Load(runnerKey{p.Node, string(p.CheckID), p.Defined})
 	runner, _ := stored.(*check.Runner)
+	if runner == nil {
+		return undecided
+	}
 	if p.Forget {
 		runner.ForgetLostPort()
 	}
