@@ -42,7 +42,7 @@ func AgentOptions(t *testing.T, hcl string) agent.Options {
 	t.Cleanup(func() { _ = packets.Close() })
 	l.DNSPackets = []net.PacketConn{packets}
 	return agent.Options{
-		Config: cfg, Logger: slog.New(slog.DiscardHandler), Level: new(slog.LevelVar), Listeners: l,
+		Config: cfg, Logger: slog.New(slog.DiscardHandler), Level: new(slog.LevelVar), Listeners: l, Inherited: new(listen.Inherited),
 		Reload: func() (*config.Config, error) { return cfg, nil }, Started: func() {}, StalledLogs: func() []string { return nil },
 		Hooks: agent.Hooks{GossipAddr: netip.MustParseAddrPort("127.0.0.1:0")},
 	}

@@ -168,7 +168,7 @@ func (s *server) start() {
 		dialCheck = s.dialCheck
 	}
 	p.agent, err = agent.New(agent.Options{
-		Config: cfg, Listeners: sockets, Logger: slog.New(logHandler{p: p}), Level: new(slog.LevelVar),
+		Config: cfg, Listeners: sockets, Inherited: new(listen.Inherited), Logger: slog.New(logHandler{p: p}), Level: new(slog.LevelVar),
 		Reload: func() (*config.Config, error) { return cfg, nil }, Started: func() {}, StalledLogs: func() []string { return nil },
 		Hooks: agent.Hooks{
 			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, CheckNetwork: dialFunc(dialCheck), Host: bootedHost{p.host, s.boots}, Probes: p.host, Reconnect: time.Second,

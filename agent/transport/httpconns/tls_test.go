@@ -27,7 +27,7 @@ func TestHTTPS(t *testing.T) {
 	var sockets listen.Sockets
 	defer sockets.Close()
 	if err := sockets.Open(listen.Config{
-		HTTPS: []string{"127.0.0.1:0"}, HTTPLimiter: pool, Files: listen.NewFileBudget(0),
+		HTTPS: []string{"127.0.0.1:0"}, HTTPLimiter: pool, Files: listen.NewFileBudget(0), Inherited: new(listen.Inherited),
 		TLS: listen.TLS{Config: func() *tls.Config { return config }, Timeout: time.Hour, Logger: slog.New(slog.DiscardHandler)},
 	}); err != nil {
 		t.Fatal(err)

@@ -51,5 +51,6 @@ func (unlimited) LastRefusal() RefusedConn           { return RefusedConn{} }
 // open opens s without a limit of HTTP connections.
 func (s *Sockets) open(c Config) error {
 	c.HTTPLimiter, c.Files = unlimited{}, cmp.Or(c.Files, NewFileBudget(0))
+	c.Inherited = cmp.Or(c.Inherited, new(Inherited))
 	return s.Open(c)
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // Inherited holds the sockets that a service manager has passed to this process, until [Sockets.Open] adopts
-// them. A nil Inherited has none. Its methods are safe for concurrent use.
+// them. The zero value has none. Its methods are safe for concurrent use.
 type Inherited struct {
 	restarted bool // the previous process stored sockets
 
@@ -48,9 +48,8 @@ func Inherit(stored, activated []*os.File) *Inherited {
 	return in
 }
 
-// Restarted reports whether the previous agent process left sockets with the service manager. The
-// receiver may be nil.
-func (in *Inherited) Restarted() bool { return in != nil && in.restarted }
+// Restarted reports whether the previous agent process left sockets with the service manager.
+func (in *Inherited) Restarted() bool { return in.restarted }
 
 // Release closes the previous process's sockets that have not been adopted yet, so that their
 // clients stop waiting. Sockets of socket units stay open. [Sockets.Open] later binds the released
@@ -64,9 +63,6 @@ func (in *Inherited) Release() {
 
 // closeIf closes and forgets the sockets for which unwanted returns true. It calls unwanted with the lock held.
 func (in *Inherited) closeIf(unwanted func(inheritedSocket) bool) {
-	if in == nil {
-		return
-	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	var kept []inheritedSocket
@@ -109,9 +105,6 @@ func (in *Inherited) closeUnused(c Config) {
 // logRelease logs that the ports were closed during a slow start, if [Inherited.Release] closed
 // any.
 func (in *Inherited) logRelease(logger *slog.Logger) {
-	if in == nil {
-		return
-	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.released {
@@ -122,9 +115,6 @@ func (in *Inherited) logRelease(logger *slog.Logger) {
 // take removes and returns the inherited socket that is bound to at. It returns the zero value if
 // there is none.
 func (in *Inherited) take(at endpoint) (socket inheritedSocket) {
-	if in == nil {
-		return socket
-	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if i := slices.IndexFunc(in.sockets, func(s inheritedSocket) bool { return s.endpoint() == at }); i >= 0 {
@@ -173,7 +163,7 @@ func adoptOrBind[S any](s *Sockets, open func(network, address string) (S, error
 func bind[S any](in *Inherited, open func(network, address string) (S, error), network, address string) (S, error) {
 	for began := time.Now(); ; time.Sleep(rebindPause) {
 		socket, err := open(network, address)
-		if in == nil || !in.restarted || !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) >= rebindTimeout {
+		if !in.restarted || !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) >= rebindTimeout {
 			return socket, err
 		}
 	}

@@ -125,7 +125,6 @@ func TestBindWaitsOnlyAfterARestart(t *testing.T) {
 		err  error
 		want time.Duration
 	}{
-		{nil, syscall.EADDRINUSE, 0},
 		{&Inherited{}, syscall.EADDRINUSE, 0},
 		{&Inherited{restarted: true}, syscall.EACCES, 0},
 		{&Inherited{restarted: true}, syscall.EADDRINUSE, rebindTimeout},

@@ -64,7 +64,7 @@ type Config struct {
 	// Files limits the connections for DNS over TCP and over TLS.
 	Files *FileBudget
 	// Inherited holds sockets from the service manager, which are used instead of binding the same
-	// addresses again. It may be nil.
+	// addresses again.
 	Inherited *Inherited
 	Logger    *slog.Logger
 }
@@ -177,7 +177,9 @@ func (s *Sockets) Close() error {
 	for _, c := range s.DNSPackets {
 		closeOne(c)
 	}
-	s.inherited.closeIf(func(inheritedSocket) bool { return true })
+	if s.inherited != nil { // s may never have been opened
+		s.inherited.closeIf(func(inheritedSocket) bool { return true })
+	}
 	return err
 }
 

@@ -15,7 +15,7 @@ import (
 
 // openOne opens one HTTP socket.
 func openOne(address string, owner Owner) (net.Listener, error) {
-	return new(Sockets).openHTTP("http", address, owner, slog.New(slog.DiscardHandler))
+	return (&Sockets{inherited: new(Inherited)}).openHTTP("http", address, owner, slog.New(slog.DiscardHandler))
 }
 
 func TestUnixSocketGetsItsMode(t *testing.T) {
