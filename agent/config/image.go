@@ -43,10 +43,14 @@ func (i image) distinct(inputs []input) []input {
 		return inputs
 	}
 	var kept []input
-	for _, in := range inputs {
-		path := absolutePath(in.path)
-		kept = append(slices.DeleteFunc(kept, func(earlier input) bool { return absolutePath(earlier.path) == path }), in)
+	seen := map[string]bool{}
+	for _, in := range slices.Backward(inputs) {
+		if path := absolutePath(in.path); !seen[path] {
+			seen[path] = true
+			kept = append(kept, in)
+		}
 	}
+	slices.Reverse(kept)
 	return kept
 }
 

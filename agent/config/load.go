@@ -55,7 +55,7 @@ func load(s Sources, h host) (*Config, error) {
 	var names []string
 	for _, in := range s.env.image.distinct(files.inputs) {
 		names = append(names, in.path)
-		all = merge(all, source(in, errs))
+		all.addAll(source(in, errs)) // merge would copy all settings once for each file
 	}
 	all = merge(all, fragment(envLocalConfig, s.env.localConfig, errs))
 	all = merge(all, others)

@@ -62,13 +62,18 @@ func (f File) add(key *Key, s setting) {
 	f[key.Path] = s
 }
 
+// addAll adds each setting of later to f, like [File.add].
+func (f File) addAll(later File) {
+	for path, s := range later {
+		f.add(table.paths[path].key, s)
+	}
+}
+
 // merge returns the settings of a combined with those of b. Where they conflict, b takes
 // precedence.
 func merge(a, b File) File {
 	out := maps.Clone(a)
-	for path, s := range b {
-		out.add(table.paths[path].key, s)
-	}
+	out.addAll(b)
 	return out
 }
 
