@@ -23,6 +23,14 @@ type explanation struct {
 
 type explainedRule struct{ Policy, Role, Rule string }
 
+// decidingRule returns the rule that decided d, or nil if no rule matched.
+func decidingRule(d acl.Decision) *explainedRule {
+	if d.Rule == nil {
+		return nil
+	}
+	return &explainedRule{d.Grant.Policy, d.Grant.Role, d.Rule.String()}
+}
+
 // explainAccess reports whether a token has a permission, and which rule decides that. It explains
 // the request's own token, unless the accessor parameter names another token.
 func explainAccess(c *call) (any, error) {
@@ -52,10 +60,7 @@ func explainAccess(c *call) (any, error) {
 		return nil, err
 	}
 	d := a.Decide(r, name, access)
-	out.Allowed, out.Token = d.Allowed, a.Accessor
-	if d.Rule != nil {
-		out.By = &explainedRule{d.Grant.Policy, d.Grant.Role, d.Rule.String()}
-	}
+	out.Allowed, out.Token, out.By = d.Allowed, a.Accessor, decidingRule(d)
 	return out, nil
 }
 
@@ -74,11 +79,20 @@ func (c *call) callerToExplain() (*acl.Authorizer, error) {
 }
 
 // authorize checks a list of permissions against the request's token. It returns the same list with
-// the Allow field of each element filled in.
+// the Allow field of each element filled in. With the explain parameter, each element also names
+// the rule that decided it.
 func authorize(c *call) (any, error) {
 	type question struct {
 		Resource, Segment, Access string
 		Allow                     bool
+	}
+	type answer struct {
+		question
+		By *explainedRule `json:",omitempty"`
+	}
+	explain, err := c.boolean("explain")
+	if err != nil {
+		return nil, err
 	}
 	var body []question
 	if err := c.decode(&body); err != nil {
@@ -91,14 +105,19 @@ func authorize(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	for i := range body {
-		q := &body[i]
+	answers := make([]answer, len(body))
+	for i, q := range body {
 		r, known := acl.ResourceNamed(q.Resource)
 		access, sensible := acl.AccessNamed(r, q.Access)
 		if !known || !sensible || access == acl.Deny {
 			return nil, badRequest("Invalid authorization request %d: unknown access %q for resource %q", i, q.Access, q.Resource)
 		}
-		q.Allow = a.Decide(r, q.Segment, access).Allowed
+		d := a.Decide(r, q.Segment, access)
+		q.Allow = d.Allowed
+		answers[i].question = q
+		if explain {
+			answers[i].By = decidingRule(d)
+		}
 	}
-	return body, nil
+	return answers, nil
 }

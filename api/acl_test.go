@@ -229,6 +229,10 @@ func TestExplain(t *testing.T) {
 		`[{"Resource":"key","Segment":"app/a","Access":"read","Allow":true},{"Resource":"acl","Segment":"","Access":"write","Allow":false}]` {
 		t.Errorf("many questions: %s", w.Body)
 	}
+	if w := g.ask(id, "POST /v1/internal/acl/authorize?explain", `[{"Resource": "key", "Segment": "app/a", "Access": "write"}, {"Resource": "acl", "Access": "write"}]`); w.Body.String() !=
+		`[{"Resource":"key","Segment":"app/a","Access":"write","Allow":false,"By":{"Policy":"web","Role":"ops","Rule":"key_prefix \"app/\" { policy = \"read\" }"}},{"Resource":"acl","Segment":"","Access":"write","Allow":false}]` {
+		t.Errorf("many questions with their rules: %s", w.Body)
+	}
 }
 
 func TestTemplatedPolicies(t *testing.T) {
