@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/integration"
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 // pressDrain waits until the button with the given label is enabled, focuses it, and presses Enter.
@@ -187,4 +188,55 @@ func drainNode(t *testing.T, b *browser) {
 	}
 	b.until(`one('.head', 'No drains')`)
 	integration.ExpectBody(t, a, "/v1/drains", "[]")
+}
+
+// listManyDrains opens the list of drains with a token that may end only some of them. Each host
+// has drained itself and its instance with its own node token.
+func listManyDrains(t *testing.T, b *browser) {
+	const hosts = 60
+	a := agenttest.Start(t, append(integration.DefaultDeny(), withUI())...)
+	join := integration.UUID(9)
+	a.Put(t, "/v1/acl/policy", `{"Name": "join", "Rules": "node_prefix \"\" { policy = \"write\" } service_prefix \"\" { policy = \"write\" }"}`)
+	a.Put(t, "/v1/acl/token", fmt.Sprintf(`{"AccessorID": %q, "SecretID": %[1]q, "Policies": [{"Name": "join"}]}`, join))
+	for i := range hosts {
+		node := fmt.Sprintf("app-%02d", i)
+		path := "/v1/drains?token=" + string(acl.NodeToken(acl.Secret(join), node))
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": %q, "Address": "10.0.0.1", "Service": {"Service": "web-%02d"}}`, node, i))
+		a.Put(t, path, fmt.Sprintf(`{"Node": %q, "Service": "web-%02d", "ServiceID": "web-%02[2]d", "Force": true}`, node, i))
+		a.Put(t, path, fmt.Sprintf(`{"Node": %q, "Force": true}`, node))
+		if i%2 == 1 { // fill both lists of the page
+			a.Put(t, "/v1/catalog/deregister", fmt.Sprintf(`{"Node": %q}`, node))
+		}
+	}
+	site := newFaultySite(t, a)
+	b.visit(t, site.URL+"/ui/#/access")
+	b.logIn(integration.Grant(t, a, 1, `acl = "read"
+		node_prefix "" { policy = "read" } node "app-00" { policy = "write" }
+		service_prefix "" { policy = "read" } service "web-59" { policy = "write" }`))
+
+	var requests atomic.Int32
+	site.intercept("", func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.URL.Path, "/acl/") {
+			requests.Add(1)
+		}
+		site.proxy.ServeHTTP(w, r)
+	})
+	b.open("#/nodes?drains")
+	for _, resource := range []string{"node", "service"} {
+		denial := fmt.Sprintf(`Write access denied for your token: policy policy-1 has the rule %s_prefix "" { policy = "read" }.`, resource)
+		b.until(fmt.Sprintf(`all('.cards li', %q).length === %d`, denial, hosts-1))
+	}
+	b.until(`all('.cards button').length === 2 && one('[aria-label="End drain: app-00"]') && one('[aria-label="End drain: web-59 on app-59"]')`)
+	b.until(fmt.Sprintf(`all('.cards li', 'Node token of app-').length === %d && all('.cards li', 'by “Node token of app-42”').length === 2`, 2*hosts))
+	if n := requests.Load(); n > 10 {
+		t.Errorf("the page sent %d ACL requests for %d drains, want at most 10", n, 2*hosts)
+	}
+
+	// While the page checks a changed list, it must not offer the actions that it knows are denied.
+	held := site.hold(t, "POST /v1/internal/acl/authorize")
+	a.Put(t, "/v1/drains", fmt.Sprintf(`{"Node": %q, "Force": true}`, a.Name))
+	held.await()
+	b.until(fmt.Sprintf(`all('.cards li').length === %d && all('.cards button').length === 3`, 2*hosts+1))
+	held.release()
+	b.until(`all('.cards button').length === 2`)
 }

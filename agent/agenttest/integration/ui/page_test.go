@@ -46,6 +46,7 @@ func TestPage(t *testing.T) {
 	b.run(t, "address families", func(t *testing.T) { warnOfDualStackCanary(t, b) })
 	b.run(t, "drains", func(t *testing.T) { drainBesideCanary(t, b) })
 	b.run(t, "node drains", func(t *testing.T) { drainNode(t, b) })
+	b.run(t, "many drains", func(t *testing.T) { listManyDrains(t, b) })
 	b.run(t, "consumers", func(t *testing.T) { listConsumers(t, b) })
 	b.run(t, "YAML", func(t *testing.T) { editYAML(t, b) })
 	t.Run("datacenters", func(t *testing.T) { usePageWithDatacenters(t, b) })

@@ -12,15 +12,15 @@ const anonymous = '00000000-0000-0000-0000-000000000002';
 const responses = new Map();
 
 // once reads a path at most once per page load, because the audit log records each read of a token.
-// It resolves to {} on failure.
-function once(path) {
-  if (!responses.has(path)) {
-    responses.set(path, read(path).then(({ value }) => ({ ...value, SecretID: undefined }), (error) => {
-      if (!error.status || error.status >= 500) responses.delete(path);
+// It resolves to {} on failure. Calls with the same key share the response of the first call.
+function once(path, key = path) {
+  if (!responses.has(key)) {
+    responses.set(key, read(path).then(({ value }) => ({ ...value, SecretID: undefined }), (error) => {
+      if (!error.status || error.status >= 500) responses.delete(key);
       return {};
     }));
   }
-  return responses.get(path);
+  return responses.get(key);
 }
 
 const ownToken = async () => (token.get() ? once('/v1/acl/token/self?stale') : {});
@@ -32,7 +32,13 @@ async function describe(accessor) {
   if (accessor === anonymous) return 'anonymous';
   const own = await ownToken();
   if (own.AccessorID === accessor) return titleOf(own);
-  return (await once('/v1/acl/explain?resource=acl&access=read')).Allowed && titleOf(await once(`/v1/acl/token/${escape(accessor)}`));
+  if (!(await once('/v1/acl/explain?resource=acl&access=read')).Allowed) return undefined;
+  const path = `/v1/acl/token/${escape(accessor)}`;
+  const [join, node] = accessor.split('/');
+  if (!node) return titleOf(await once(path));
+  // Each host has its own node token. The node tokens of one join token are either all valid or all
+  // invalid, so one request is enough for them.
+  return (await once(path, join)).AccessorID && `Node token of ${node}`;
 }
 
 // User shows who is logged in.

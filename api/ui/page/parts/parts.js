@@ -183,7 +183,7 @@ const mostLinks = 6;
 export const Links = ({ view, names, total = names.length, after }) => html`${names.slice(0, mostLinks).map((name, i) => html`${i > 0 && ' '}<span class="unbroken"><a href=${link(view, name)}>${view === 'services' ? serviceLabel(name) : name}</a>${after && html` ${after(i)}`}${i + 1 < Math.min(mostLinks, names.length) && ','}</span>`)}
   ${total > mostLinks && ` and ${(total - mostLinks).toLocaleString('en')} more`}`;
 
-const mostCards = 100;
+export const mostCards = 100;
 
 // Cards renders the first items of a list, and counts the rest.
 export const Cards = ({ title, cards, most = mostCards }) => cards.length > 0 && html`${title && html`<h2>${title}</h2>`}
