@@ -66,7 +66,7 @@ func (c *call) drainCAS(target health.DrainTarget) (*uint64, error) {
 	if cas == nil {
 		return nil, err
 	}
-	drains, meta, err := readCurrent[[]health.DrainStatus](c, &health.Drains{})
+	drains, meta, err := readCurrent[[]health.DrainStatus](c, &health.Drains{Target: &target})
 	if err != nil {
 		return nil, err
 	}

@@ -127,7 +127,11 @@ func (t Table) TrafficIndex(w *mvcc.Watch) uint64 { return t.mark(markTraffic, w
 
 // Drains is the query for all drains. The result is a [][DrainStatus], in which the drains of nodes
 // come first.
-type Drains struct{}
+type Drains struct {
+	// Target, if set, selects only the drains that [Table.DrainsFor] returns. A server of release
+	// 0.17 ignores the field, and returns all drains.
+	Target *DrainTarget `codec:"Target,omitempty"`
+}
 
 // DrainStatus is a drain with the state of its target.
 type DrainStatus struct {
@@ -136,16 +140,38 @@ type DrainStatus struct {
 	Registered bool `codec:"Registered"`
 }
 
-// Drains returns the result of a [Drains] query.
+// Drains returns the result of a [Drains] query without a target.
 func (t Table) Drains(c catalog.Table, w *mvcc.Watch) ([]DrainStatus, uint64) {
-	all, index := make([]DrainStatus, 0, t.drains.Len()), t.TrafficIndex(w)
+	all := make([]DrainStatus, 0, t.drains.Len())
 	for _, d := range t.drains.Prefix("", nil) {
 		all = append(all, DrainStatus{d, isRegistered(c, d.Target)})
 	}
-	if len(all) > 0 {
-		index = max(index, c.NodesIndex(w), c.ServicesIndex(w))
+	return all, t.drainsIndex(c, all, w)
+}
+
+// DrainsFor is like [Table.Drains], but returns only the drain of one target. A target without a
+// node stands for its instance on every node, and can therefore have several drains.
+func (t Table) DrainsFor(c catalog.Table, target DrainTarget, w *mvcc.Watch) ([]DrainStatus, uint64) {
+	prefix := target.key()
+	if target.Node == "" {
+		prefix = drainPrefix(target.Service)
 	}
-	return all, index
+	var found []DrainStatus
+	for _, d := range t.drains.Prefix(prefix, nil) {
+		if target.includes(d.Target) {
+			found = append(found, DrainStatus{d, isRegistered(c, d.Target)})
+		}
+	}
+	return found, t.drainsIndex(c, found, w)
+}
+
+// drainsIndex returns the index of a list of drains. The catalog affects only a list that is not
+// empty, through the field Registered.
+func (t Table) drainsIndex(c catalog.Table, list []DrainStatus, w *mvcc.Watch) uint64 {
+	if len(list) == 0 {
+		return t.TrafficIndex(w)
+	}
+	return max(t.TrafficIndex(w), c.NodesIndex(w), c.ServicesIndex(w))
 }
 
 func isRegistered(c catalog.Table, t DrainTarget) bool {

@@ -3,6 +3,7 @@ package health_test
 import (
 	"testing"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/internal/mvcc"
 )
@@ -16,6 +17,20 @@ func TestDrainCAS(t *testing.T) {
 		{Drain: &health.Drain{Target: target("n2", "web", "web-1"), Index: 6}},
 		{Drain: &health.Drain{Target: target("n2", "db", "db"), Index: 7}},
 		{Drain: &health.Drain{Target: target("n3", "db", "db"), Index: 8}},
+	}
+	x := health.NewTable().Txn(newJournal(), 1)
+	for _, s := range drains {
+		x.SetDrain(*s.Drain)
+	}
+	x.SetDrain(health.Drain{Target: target("n2", "web", "web-10")})
+	table := x.Commit()
+	for selected, want := range map[health.DrainTarget]int{
+		target("N1", "", ""): 1, target("n", "", ""): 0, target("n2", "", ""): 0, target("n1", "web", "web-1"): 0,
+		target("N2", "WEB", "web-1"): 1, target("", "web", "web-1"): 1, target("n2", "db", "db"): 1, target("", "DB", "db"): 2,
+	} {
+		if got, _ := table.DrainsFor(catalog.NewTable(), selected, nil); len(got) != want {
+			t.Errorf("%s has %d drains, want %d", selected, len(got), want)
+		}
 	}
 	for name, c := range map[string]struct {
 		target  health.DrainTarget

@@ -26,6 +26,10 @@ func withDrains(h health.Table, targets ...health.DrainTarget) health.Table {
 func TestDrainProtectsTheLastInstance(t *testing.T) {
 	type targets = []health.DrainTarget
 	failsOpen := &health.TrafficPolicy{MinHealthyPercent: 50}
+	many := targets{instanceTarget(1)}
+	for i := range 1000 {
+		many = append(many, nodeTarget(2+i))
+	}
 	for _, tt := range []struct {
 		name, states string
 		policy       *health.TrafficPolicy
@@ -39,6 +43,7 @@ func TestDrainProtectsTheLastInstance(t *testing.T) {
 		{"the only one", "warning", nil, nil, 0, true},
 		{"the others fail", "passing critical maintenance failed-node", nil, nil, 0, true},
 		{"the others are drained", "passing passing passing", nil, targets{nodeTarget(1), instanceTarget(2)}, 0, true},
+		{"the others are among many drains", "passing passing passing", nil, many, 0, true},
 		{"a rule drains the other", "passing passing", &health.TrafficPolicy{Weights: []health.WeightRule{{Node: "node-1"}}}, nil, 0, true},
 		{"it fails already", "critical critical", nil, nil, 0, false},
 		{"it fails under a policy", "critical", &health.TrafficPolicy{PreferZone: true}, nil, 0, false},

@@ -64,7 +64,7 @@ func drainCondition(target health.DrainTarget, cas *uint64) func(*View) error {
 		return nil
 	}
 	return func(v *View) error {
-		drains, _ := v.Health.Drains(v.Catalog, nil)
+		drains, _ := v.Health.DrainsFor(v.Catalog, target, nil)
 		return target.CheckCAS(*cas, drains)
 	}
 }

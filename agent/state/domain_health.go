@@ -151,7 +151,10 @@ var healthDomain = domain{
 		},
 		query[health.Drains, []health.DrainStatus]{
 			kind: 79, response: 79,
-			read: func(v *View, _ *health.Drains, w *mvcc.Watch) reply[[]health.DrainStatus] {
+			read: func(v *View, q *health.Drains, w *mvcc.Watch) reply[[]health.DrainStatus] {
+				if q.Target != nil {
+					return list(v.Health.DrainsFor(v.Catalog, *q.Target, w))
+				}
 				return list(v.Health.Drains(v.Catalog, w))
 			},
 			same: slices.Equal[[]health.DrainStatus], // any registration also raises the list's index
