@@ -6,9 +6,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 func TestWritesFromElsewhereAreRefused(t *testing.T) {
@@ -53,7 +54,7 @@ func doFrom(t *testing.T, h http.Handler, from, request string) *httptest.Respon
 func TestWritesOverASocketAreTaken(t *testing.T) {
 	m := newMocks()
 	m.config.AllowWriteFrom = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
-	socket := filepath.Join(t.TempDir(), "http.sock")
+	socket := testenv.SocketPath(t)
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/testenv"
 )
 
 // probeTime is how long a TCP check takes to pass in a registry that [configured] has created.
@@ -116,6 +117,7 @@ func TestRebootEndsResults(t *testing.T) {
 }
 
 func TestRegistryKnowsTheBootID(t *testing.T) {
+	testenv.RequireLinux(t, "the boot ID in /proc")
 	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	expect(t, "the boot ID", open(t, Config{}).boot, strings.TrimSpace(string(id)))
 }
