@@ -4,17 +4,18 @@ import (
 	"log/slog"
 	"net"
 	"strings"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // fullListener is a listener whose Accept fails because the process has too many open files.
 type fullListener struct{ net.Listener }
 
 func (fullListener) Accept() (net.Conn, error) {
-	return nil, &net.OpError{Op: "accept", Err: syscall.EMFILE}
+	return nil, &net.OpError{Op: "accept", Err: errno.TooManySockets}
 }
 
 func TestTheLogTellsThatNobodyIsAccepted(t *testing.T) {

@@ -15,10 +15,10 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/muster-sd/muster/internal/loop"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 const (
@@ -421,7 +421,7 @@ func outcomeOf(err error) Outcome {
 	switch {
 	case err == nil:
 		return Done
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errors.Is(err, errno.Refused):
 		return Refused
 	case !isRefused:
 		return Unknown

@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/memnet"
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+	"github.com/muster-sd/muster/internal/sys/errno"
 	"github.com/muster-sd/muster/internal/testenv"
 )
 
@@ -133,7 +134,7 @@ func isFault(t *testing.T, what string, err, kind error, words ...string) {
 func TestStoreFails(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	full := syscall.ENOSPC
+	full := errno.DiskFull
 	for _, c := range []struct {
 		name        string
 		log, stable error
@@ -225,7 +226,7 @@ func TestStartWhileStoresFail(t *testing.T) {
 		bootstrap(t, n)
 		apply(t, n, 3)
 		stop(t, n)
-		d.fail(syscall.ENOSPC, syscall.ENOSPC)
+		d.fail(errno.DiskFull, errno.DiskFull)
 		n = open(t, on(d, dir, machine))
 		defer stop(t, n)
 		isFault(t, "WaitLeader", waitLeader(n), ErrNoLeader, "storing CurrentTerm", dir)

@@ -11,10 +11,10 @@ import (
 	"os"
 	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/internal/sys/errno"
 	"github.com/muster-sd/muster/internal/testenv"
 )
 
@@ -228,7 +228,7 @@ func TestPortsAreFreeAfterClose(t *testing.T) {
 	}
 	n.Probe(nodeID(1))
 	conn, err := net.Dial("tcp", at.String())
-	if !errors.Is(err, syscall.ECONNREFUSED) {
+	if !errors.Is(err, errno.Refused) {
 		t.Errorf("the port gives %v", err)
 	}
 	if conn != nil {

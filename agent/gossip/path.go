@@ -11,8 +11,9 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"syscall"
 	"time"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // PathFault is the reason why gossip with a member fails. The values are sent to other agents.
@@ -123,7 +124,7 @@ func (p *Pool) pingStream(ctx context.Context, name string, at netip.AddrPort, p
 	began := time.Now()
 	deadline, _ := ctx.Deadline()
 	conn, err := p.transport.dialWith(p.transport.connectUnlimited, at, time.Until(deadline))
-	if errors.Is(err, syscall.ECONNREFUSED) {
+	if errors.Is(err, errno.Refused) {
 		return PathClosed, 0
 	} else if err != nil {
 		return PathSilent, 0

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"syscall"
 	"time"
 
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // pingsPerProbe is the number of pings that a member gets after its connection broke, before it is
@@ -92,7 +92,7 @@ func (d *crashDetector) refuses(at netip.AddrPort) bool {
 	if err == nil {
 		_ = conn.Close()
 	}
-	return errors.Is(err, syscall.ECONNREFUSED)
+	return errors.Is(err, errno.Refused)
 }
 
 // askServers asks the other live servers to check the member too.

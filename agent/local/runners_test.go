@@ -9,13 +9,13 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // targets simulates the targets of TCP checks, and records when each was first dialed.
@@ -41,7 +41,7 @@ func (s *targets) dial(ctx context.Context, _, address string) (net.Conn, error)
 	}
 	if !s.listening.Load() {
 		to, _ := netip.ParseAddrPort(address)
-		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: syscall.ECONNREFUSED}
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: errno.Refused}
 	}
 	conn, peer := net.Pipe()
 	return conn, peer.Close()

@@ -12,12 +12,13 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // fakeAgent answers blocking queries of /v1/shares without a network.
@@ -212,9 +213,9 @@ func TestAttemptsAreBounded(t *testing.T) {
 				if isLast {
 					last++
 				}
-				return true, syscall.ECONNREFUSED
+				return true, errno.Refused
 			})
-			if attempts != want || last != wantLast || !errors.Is(err, syscall.ECONNREFUSED) {
+			if attempts != want || last != wantLast || !errors.Is(err, errno.Refused) {
 				t.Errorf("%s: %d attempts, of which %d are the last, and %v; want %d and %d", when, attempts, last, err, want, wantLast)
 			}
 		}
@@ -251,7 +252,7 @@ func TestErrorsWithoutAList(t *testing.T) {
 		}},
 		{name: "hidden", setup: func(a *fakeAgent) { a.shares.Filtered = true }, want: ErrDenied, text: "service:read"},
 		{name: "invalid token", setup: func(a *fakeAgent) { a.status = http.StatusForbidden }, want: ErrDenied},
-		{name: "refused", setup: func(a *fakeAgent) { a.err = syscall.ECONNREFUSED }, want: ErrAgentUnavailable, text: "refused"},
+		{name: "refused", setup: func(a *fakeAgent) { a.err = errno.Refused }, want: ErrAgentUnavailable, text: "refused"},
 		{name: "no servers", setup: func(a *fakeAgent) { a.status = http.StatusInternalServerError }, want: ErrAgentUnavailable},
 		{name: "silent", setup: func(a *fakeAgent) { a.hangs = true }, want: ErrAgentUnavailable, text: "agent.test", after: firstListTimeout},
 	} {
@@ -327,7 +328,7 @@ func TestWatch(t *testing.T) {
 		expectRequests(0, "/v1/shares/web?index=2&stale=&tag=v2&wait=1m0s")
 		expectPick(t, b, "b:80", nil)
 
-		a.change(func() { a.err = syscall.ECONNREFUSED })
+		a.change(func() { a.err = errno.Refused })
 		time.Sleep(time.Minute)
 		expectPick(t, b, "b:80", nil)
 		if retries := a.takeRequests(); len(retries) < 50 || len(retries) > 110 || retries[1] != first {
@@ -345,7 +346,7 @@ func TestWatch(t *testing.T) {
 		expectPick(t, b, "b:80", nil)
 		for range 3 { // a name in use keeps its list
 			time.Sleep(idlePeriod - queryWait)
-			a.change(func() { a.err = syscall.ECONNREFUSED })
+			a.change(func() { a.err = errno.Refused })
 			expectPick(t, b, "b:80", nil)
 		}
 

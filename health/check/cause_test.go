@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // expectDistinctCauses runs each check twice. Both runs of a check must fail with the same cause,
@@ -31,9 +31,9 @@ func expectDistinctCauses(t *testing.T, checks map[string]Definition) {
 		from := &net.TCPAddr{Port: int(attempts.Add(1))}
 		switch host, _, _ := net.SplitHostPort(address); host {
 		case "refused.test":
-			return nil, &net.OpError{Op: "dial", Source: from, Addr: from, Err: syscall.ECONNREFUSED}
+			return nil, &net.OpError{Op: "dial", Source: from, Addr: from, Err: errno.Refused}
 		case "no-route.test":
-			return nil, &net.OpError{Op: "dial", Source: from, Addr: from, Err: syscall.EHOSTUNREACH}
+			return nil, &net.OpError{Op: "dial", Source: from, Addr: from, Err: errno.HostUnreachable}
 		case "unknown.test":
 			return nil, &net.OpError{Op: "dial", Err: &net.DNSError{Server: from.String(), UnwrapErr: context.DeadlineExceeded}}
 		case "silent.test":

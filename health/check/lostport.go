@@ -4,8 +4,9 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"syscall"
 	"time"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // closedPort returns the address of a failed connection attempt if err proves that nothing listens
@@ -13,7 +14,7 @@ import (
 // returns the zero value. A timeout proves nothing, because the application may only be overloaded.
 func closedPort(err error) netip.AddrPort {
 	failed, ok := errors.AsType[*net.OpError](err)
-	if !ok || failed.Op != "dial" || failed.Addr == nil || !(errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.EHOSTUNREACH)) {
+	if !ok || failed.Op != "dial" || failed.Addr == nil || !(errors.Is(err, errno.Refused) || errors.Is(err, errno.HostUnreachable)) {
 		return netip.AddrPort{}
 	}
 	addr, _ := netip.ParseAddrPort(failed.Addr.String()) // the zero value for a Unix socket

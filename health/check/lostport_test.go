@@ -8,10 +8,11 @@ import (
 	"os"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 func TestLostPort(t *testing.T) {
@@ -21,12 +22,12 @@ func TestLostPort(t *testing.T) {
 	}
 	outcomes := map[string]error{
 		"up":        nil,
-		"refused":   failure("dial", "192.0.2.1:80", syscall.ECONNREFUSED),
-		"no-host":   failure("dial", "192.0.2.1:80", syscall.EHOSTUNREACH),
+		"refused":   failure("dial", "192.0.2.1:80", errno.Refused),
+		"no-host":   failure("dial", "192.0.2.1:80", errno.HostUnreachable),
 		"timeout":   failure("dial", "192.0.2.1:80", os.ErrDeadlineExceeded),
-		"cut":       failure("read", "192.0.2.1:80", syscall.EHOSTUNREACH),
-		"nowhere":   &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED},
-		"elsewhere": failure("dial", "192.0.2.1:81", syscall.ECONNREFUSED),
+		"cut":       failure("read", "192.0.2.1:80", errno.HostUnreachable),
+		"nowhere":   &net.OpError{Op: "dial", Err: errno.Refused},
+		"elsewhere": failure("dial", "192.0.2.1:81", errno.Refused),
 	}
 	// Each outcome lasts for 20 s. "known" means that the check has had results before.
 	for steps, want := range map[string]bool{

@@ -7,12 +7,12 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // slowStarter is the target of a TCP check. It records the runs, and accepts connections while up returns true.
@@ -29,7 +29,7 @@ func (s *slowStarter) dial(context.Context, string, string) (net.Conn, error) {
 	defer s.mu.Unlock()
 	since := time.Since(s.began).Round(time.Millisecond)
 	if s.runs = append(s.runs, since); !s.up(since) {
-		return nil, syscall.ECONNREFUSED
+		return nil, errno.Refused
 	}
 	conn, peer := net.Pipe()
 	return conn, peer.Close()

@@ -12,12 +12,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // fakePorts is a [PortWatcher] whose changes come from the test.
@@ -108,7 +108,7 @@ func (s *portStory) dial(context.Context, string, string) (net.Conn, error) {
 	s.stateMu.Unlock()
 	time.Sleep(latency)
 	if !ready {
-		return nil, syscall.ECONNREFUSED
+		return nil, errno.Refused
 	}
 	conn, peer := net.Pipe()
 	return conn, peer.Close()

@@ -8,12 +8,12 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // container is a target whose name resolves to an address only while it runs. It is also the [PortProber].
@@ -59,7 +59,7 @@ func (c *container) dial(_ context.Context, _, address string) (net.Conn, error)
 		remote, status = address, 200
 	}
 	if remote == "" {
-		return nil, syscall.EHOSTUNREACH
+		return nil, errno.HostUnreachable
 	}
 	conn, peer := net.Pipe()
 	go func() {

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"syscall"
 	"time"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // udpChecker sends an empty datagram. It passes even if there is no reply, because many UDP
@@ -61,7 +61,7 @@ func (c *udpChecker) send(ctx context.Context, address string) result {
 		return unreachableResult(err, c.limit)
 	}
 	// Ignore EMSGSIZE, which Windows returns if the reply is longer than the buffer.
-	if _, err := conn.Read(make([]byte, MaxUDPRead)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, syscall.EMSGSIZE) {
+	if _, err := conn.Read(make([]byte, MaxUDPRead)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, errno.MessageTooLong) {
 		// Do not mark this failure as unreachable, which would make other servers confirm it. A UDP
 		// check counts a missing reply as a success, so the failure cannot be caused by this host
 		// being cut off from the network.

@@ -8,10 +8,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // disk is a fake file. Its writes fail while full is set, and block until the channel hung is
@@ -30,7 +31,7 @@ func (d *disk) Write(b []byte) (int, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.full {
-		return 0, syscall.ENOSPC
+		return 0, errno.DiskFull
 	}
 	return d.text.Write(b)
 }
@@ -56,7 +57,7 @@ func TestLossIsRecordedOnceThereIsSpace(t *testing.T) {
 		l.Add(Record{})
 		l.Add(Record{})
 		time.Sleep(time.Minute)
-		if lost, cause := l.Lost(); lost != 2 || cause != syscall.ENOSPC {
+		if lost, cause := l.Lost(); lost != 2 || cause != errno.DiskFull {
 			t.Errorf("while full: %d lost, because %v", lost, cause)
 		}
 		d.mu.Lock()

@@ -8,8 +8,9 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // Host is the network interface of one process.
@@ -110,7 +111,7 @@ func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, err
 		// Wait for one round trip before refusing. Otherwise a caller that retries at once would
 		// keep virtual time from advancing.
 		h.network.wait(ctx, new(signal), time.Now().Add(2*h.network.latency))
-		return nil, dialError(to, os.NewSyscallError("connect", syscall.ECONNREFUSED))
+		return nil, dialError(to, os.NewSyscallError("connect", errno.Refused))
 	}
 	near := h.connect(l.host, to)
 	l.backlog = append(l.backlog, near.peer)
@@ -144,7 +145,7 @@ func (h *Host) handshake(ctx context.Context, to netip.AddrPort) error {
 		until := later(later(done, n.firewalls[link{h.name, peer.name}]), n.downUntil(h, peer))
 		switch err := ctx.Err(); {
 		case h.dead:
-			return dialError(to, os.NewSyscallError("connect", syscall.ENETDOWN))
+			return dialError(to, os.NewSyscallError("connect", errno.NetworkDown))
 		case errors.Is(err, context.DeadlineExceeded):
 			return dialError(to, os.ErrDeadlineExceeded)
 		case err != nil:
@@ -170,5 +171,5 @@ func dialError(to netip.AddrPort, err error) error {
 }
 
 func inUseError(network string, at net.Addr) error {
-	return &net.OpError{Op: "listen", Net: network, Addr: at, Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}
+	return &net.OpError{Op: "listen", Net: network, Addr: at, Err: os.NewSyscallError("bind", errno.AddressInUse)}
 }

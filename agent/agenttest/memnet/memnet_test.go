@@ -8,10 +8,11 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 const latency = time.Millisecond
@@ -117,15 +118,15 @@ func TestStallResetAndKill(t *testing.T) {
 		p.expect(p.far, "late", time.Second, nil)
 		p.write(p.near, "lost")
 		p.near.(*Conn).Reset()
-		p.expect(p.far, "", 0, syscall.ECONNRESET)
+		p.expect(p.far, "", 0, errno.Reset)
 	})
 	withPair(t, func(t *testing.T, p *pair) {
-		if _, err := p.a.Listen(80); !errors.Is(err, syscall.EADDRINUSE) {
+		if _, err := p.a.Listen(80); !errors.Is(err, errno.AddressInUse) {
 			t.Errorf("listening on a used port returned %v", err)
 		}
 		p.b.Kill(time.Second)
 		p.expect(p.near, "", time.Second, io.EOF)
-		if _, err := p.a.DialTCP(t.Context(), "10.0.0.1:80"); !errors.Is(err, syscall.ECONNREFUSED) {
+		if _, err := p.a.DialTCP(t.Context(), "10.0.0.1:80"); !errors.Is(err, errno.Refused) {
 			t.Errorf("dialing a dead host returned %v", err)
 		}
 		if _, _, err := p.a.ListenBoth(80); err != nil {

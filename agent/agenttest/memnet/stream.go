@@ -7,10 +7,10 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/muster-sd/muster/agent/local/portwatch"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // Listen accepts streams on a port. Port 0 selects an unused one.
@@ -124,7 +124,7 @@ func (c *Conn) Stall(d time.Duration) {
 func (c *Conn) Reset() {
 	defer c.host.lock()()
 	for _, end := range []*Conn{c, c.peer} {
-		end.end(&net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET})
+		end.end(&net.OpError{Op: "read", Net: "tcp", Err: errno.Reset})
 	}
 }
 
@@ -167,7 +167,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 		return 0, err
 	}
 	if c.ended {
-		return 0, &net.OpError{Op: "write", Net: "tcp", Err: syscall.EPIPE}
+		return 0, &net.OpError{Op: "write", Net: "tcp", Err: errno.BrokenConnection}
 	}
 	if len(b) > 0 {
 		if c.first == nil {

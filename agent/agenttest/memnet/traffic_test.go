@@ -3,9 +3,10 @@ package memnet
 import (
 	"errors"
 	"os"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 func TestThrottleAndCounters(t *testing.T) {
@@ -43,7 +44,7 @@ func TestPeersDialByName(t *testing.T) {
 	withPair(t, func(t *testing.T, p *pair) {
 		x := p.Peer("x")
 		_ = p.Peer("y").Close()
-		if _, err := x.Dial("y", time.Second); !errors.Is(err, syscall.ECONNREFUSED) {
+		if _, err := x.Dial("y", time.Second); !errors.Is(err, errno.Refused) {
 			t.Errorf("dialing a closed peer returned %v", err)
 		}
 		y := p.Peer("y")

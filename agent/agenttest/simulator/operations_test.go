@@ -14,8 +14,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 const (
@@ -141,7 +142,7 @@ func (o *appHost) dial(ctx context.Context, _, address string) (net.Conn, error)
 		return nil, ctx.Err()
 	}
 	if code == 0 {
-		return nil, syscall.ECONNREFUSED
+		return nil, errno.Refused
 	}
 	near, far := net.Pipe()
 	go func() {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/internal/autojoin"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // errClusterExists means that a server in bootstrap mode has found an existing cluster, and so does
@@ -113,6 +114,6 @@ func allRefused(err error) bool {
 	if several, ok := err.(interface{ Unwrap() []error }); ok {
 		return !slices.ContainsFunc(several.Unwrap(), func(err error) bool { return !allRefused(err) })
 	}
-	// The gossip pool returns only the error's text. The second suffix is the Windows wording.
-	return strings.HasSuffix(err.Error(), "connection refused") || strings.HasSuffix(err.Error(), "actively refused it.")
+	// The gossip pool returns only the error's text.
+	return strings.HasSuffix(err.Error(), errno.Refused.Error())
 }

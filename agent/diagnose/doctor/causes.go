@@ -146,8 +146,8 @@ var errorCauses = []struct {
 	{[]string{"cannot resolve", "resolves to an address"}, unresolved},
 	{[]string{"Failed to join", "only this agent responded"}, noResponse},
 	{[]string{"cannot assign requested address"}, noLocalPort},
-	{[]string{"network is unreachable", "no route to host", "connect: invalid argument"}, noRoute},
-	{[]string{"connection refused"}, noListener},
+	{[]string{"network is unreachable", "no route to host", "connect: invalid argument", "unreachable host", "unreachable network"}, noRoute},
+	{[]string{"connection refused", "actively refused"}, noListener},
 	{[]string{"dial ", "deadline exceeded"}, blocked},
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/transport/rpc"
 	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // dialFault is a code for the reason why a connection to a server port failed. The codes must never
@@ -33,10 +34,10 @@ var dialFaults = []struct {
 	{"untrusted", incident.TLSUntrusted.In, untrusted},
 	{"rejected", incident.TLSRejected.In, tlsRejected},
 	{"limit", isOneOf(&rpc.HandshakeError{Status: rpc.StatusTooMany}), tooMany},
-	{"files", isOneOf(syscall.EMFILE, syscall.ENFILE), noFiles},
-	{"ports", isOneOf(syscall.EADDRNOTAVAIL), noLocalPort},
-	{"route", isOneOf(syscall.ENETUNREACH, syscall.EHOSTUNREACH), noRoute},
-	{"refused", isOneOf(syscall.ECONNREFUSED), noListener},
+	{"files", isOneOf(errno.TooManySockets, syscall.ENFILE), noFiles},
+	{"ports", isOneOf(errno.AddressUnavailable), noLocalPort},
+	{"route", isOneOf(errno.NetworkUnreachable, errno.HostUnreachable), noRoute},
+	{"refused", isOneOf(errno.Refused), noListener},
 }
 
 func dialFaultOf(err error) dialFault {

@@ -6,11 +6,11 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
-	"syscall"
 	"testing"
 
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/transport/rpc"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 func TestDialErrorsAreClassifiedByType(t *testing.T) {
@@ -27,10 +27,11 @@ func TestDialErrorsAreClassifiedByType(t *testing.T) {
 		{rejected(x509.HostnameError{Certificate: certificate, Host: "a"}), wrongName},
 		{&rpc.HandshakeError{Status: rpc.StatusWrongTarget, HaveID: "expired"}, otherServer},
 		{&rpc.HandshakeError{Status: rpc.StatusTLSOnly}, tlsMismatch},
-		{fmt.Errorf("server certificate-1: %w", syscall.ECONNREFUSED), noListener},
+		{fmt.Errorf("server certificate-1: %w", errno.Refused), noListener},
 		{&rpc.HandshakeError{Status: rpc.StatusTooMany}, tooMany},
 		{fmt.Errorf("server expired-1: %w", certs.Explain(errors.New("remote error: tls: unknown certificate authority"))), untrusted},
 		{errors.New("connection refused"), noListener},
+		{errors.New("dial tcp 192.0.2.1:8300: connectex: No connection could be made because the target machine actively refused it."), noListener},
 	} {
 		if got := (Link{RPC: c.err.Error(), Dial: dialFaultOf(c.err)}).rpcCause(); got != c.want {
 			t.Errorf("%v: got %q, want %q", c.err, got.text, c.want.text)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/process/datadir"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // probeHost examines the agent's configuration files, data directory, TLS files and backup job. It
@@ -172,7 +173,7 @@ func (p *Prober) probeDataDir() []Fault {
 		}
 	}
 	switch free, total := diskSpace(root); {
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case errors.Is(err, errno.DiskFull), errors.Is(err, syscall.EDQUOT):
 		return faultOf(kindDiskFull, err)
 	case err != nil:
 		return faultOf(kindUnwritable, err)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/muster-sd/muster/agent/cluster/membership"
@@ -16,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api/apitype"
 	"github.com/muster-sd/muster/internal/mvcc"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 const (
@@ -210,7 +210,7 @@ func (s server) fault(examiner, leader string) (apitype.Finding, bool) {
 		case otherCluster, untrusted, wrongName, tlsRejected:
 			out.Fix, out.Command = c.fix, c.command
 		}
-	case s.stats.Full || strings.Contains(s.stats.Trouble, syscall.ENOSPC.Error()):
+	case s.stats.Full || strings.Contains(s.stats.Trouble, errno.DiskFull.Error()):
 		out.Kind, out.Check, problem = kindDiskFull.code, checkServer, "has a full disk"
 		out.Fix, out.Command = "Free space or inodes for the data directory. The server then recovers by itself.", "df -h"
 	case s.stats.Trouble != "":

@@ -13,7 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // hostNetwork describes the host's listening sockets and IP addresses. The data comes from the
@@ -111,7 +112,7 @@ func probeListeners(ctx context.Context, addrs []net.Addr) []Fault {
 			switch {
 			case err == nil:
 				_ = conn.Close()
-			case errors.Is(err, syscall.EADDRNOTAVAIL):
+			case errors.Is(err, errno.AddressUnavailable):
 				faults[i] = faultOf(kindPortsOut, err)
 			default:
 				faults[i] = faultOf(kindPortBlocked, err)

@@ -40,7 +40,7 @@ var (
 	grpcStatus = regexp.MustCompile(`^(gRPC |rpc error: code = )`)
 	grpcDial   = regexp.MustCompile(`^rpc error: code = (DeadlineExceeded|Unavailable desc = (connection|name resolver) error)`)
 	// ownRefusal matches a "connection refused" error for a loopback or wildcard address.
-	ownRefusal = regexp.MustCompile(`(dial tcp |->)(127(\.\d+){3}|0\.0\.0\.0|\[::1?\]|):\d+: \w+: connection refused`)
+	ownRefusal = regexp.MustCompile(`(dial tcp |->)(127(\.\d+){3}|0\.0\.0\.0|\[::1?\]|):\d+: \w+: (connection refused|No connection could be made)`)
 	quoted     = regexp.MustCompile(`"(\\.|[^"\\])*"?`)
 )
 
@@ -212,7 +212,8 @@ func commandRemedy(c *Check) string {
 }
 
 // connectionRemedies maps substrings of the errors from Go's network libraries to remedies. The
-// first matching entry applies.
+// first matching entry applies. The check may have run on any system, so an entry also lists the
+// wording of Windows.
 var connectionRemedies = []struct {
 	signs []string
 	fix   string
@@ -225,8 +226,8 @@ var connectionRemedies = []struct {
 	{[]string{"x509:"}, "The service's certificate is not valid for the host name in the check. Set tls_server_name, or reissue the certificate."},
 	{[]string{"remote error: tls"}, "The service rejects the TLS handshake. If it requires a client certificate, set enable_agent_tls_for_checks."},
 	{[]string{"lookup "}, "The host name in the check does not resolve on that node. Correct the name or the resolver."},
-	{[]string{"connection refused"}, refusedFix},
-	{[]string{"no route to host", "is unreachable", "i/o timeout"}, "The agent cannot reach the check's address. Check the address, the route and the firewall."},
+	{[]string{"connection refused", "actively refused"}, refusedFix},
+	{[]string{"no route to host", "is unreachable", "i/o timeout", "unreachable host", "unreachable network", "did not properly respond"}, "The agent cannot reach the check's address. Check the address, the route and the firewall."},
 	{[]string{"deadline exceeded", "Timeout exceeded"}, timeoutFix},
 }
 

@@ -142,6 +142,7 @@ func TestOnlyLoopbackRefusalsMentionContainers(t *testing.T) {
 	}{
 		{"http", `Get "http://localhost:80/": dial tcp 127.0.0.1:80: connect: connection refused`, true},
 		{"tcp", "dial tcp [::1]:80: connect: connection refused", true},
+		{"tcp", "dial tcp 127.0.0.1:80: connectex: No connection could be made because the target machine actively refused it.", true},
 		{"tcp", "dial tcp :80: connect: connection refused", true},
 		{"tcp", "dial tcp 0.0.0.0:80: connect: connection refused", true},
 		{"udp", "read udp 127.0.0.1:40000->127.0.0.2:53: read: connection refused", true},

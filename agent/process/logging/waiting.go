@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // waitingStream writes to a device or pipe, and never drops lines. While a named pipe has no
@@ -52,12 +54,12 @@ func (s *waitingStream) open() error {
 // in the lines that were written completely.
 func (s *waitingStream) Write(b []byte) (int, error) {
 	for done := 0; done < len(b); {
-		n, err := 0, error(syscall.EPIPE)
+		n, err := 0, error(errno.BrokenPipe)
 		if s.file != nil {
 			n, err = s.file.Write(firstLines(b[done:]))
 		}
 		done += n
-		if _, own := s.file.(inherited); !own && errors.Is(err, syscall.EPIPE) {
+		if _, own := s.file.(inherited); !own && errors.Is(err, errno.BrokenPipe) {
 			err = s.awaitReader()
 		}
 		if err != nil {

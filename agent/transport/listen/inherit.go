@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // Inherited holds the sockets that a service manager has passed to this process, until [Sockets.Open] adopts
@@ -163,7 +165,7 @@ func adoptOrBind[S any](s *Sockets, open func(network, address string) (S, error
 func bind[S any](in *Inherited, open func(network, address string) (S, error), network, address string) (S, error) {
 	for began := time.Now(); ; time.Sleep(rebindPause) {
 		socket, err := open(network, address)
-		if !in.restarted || !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) >= rebindTimeout {
+		if !in.restarted || !errors.Is(err, errno.AddressInUse) || time.Since(began) >= rebindTimeout {
 			return socket, err
 		}
 	}

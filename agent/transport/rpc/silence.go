@@ -9,12 +9,12 @@ import (
 	"os"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc/mem"
 
 	"github.com/muster-sd/muster/internal/loop"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // This file detects unresponsive servers. A stopped process or a hung machine keeps its connections
@@ -146,11 +146,11 @@ func breakCause(err error) string {
 		return "this agent closed it, usually because the server was marked as failed"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return "the server closed it"
-	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+	case errors.Is(err, errno.Reset), errors.Is(err, errno.BrokenConnection):
 		return "the server reset it"
-	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, syscall.ETIMEDOUT):
+	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, errno.TimedOut):
 		return "it timed out"
-	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
+	case errors.Is(err, errno.HostUnreachable), errors.Is(err, errno.NetworkUnreachable):
 		return "the server is unreachable"
 	}
 	return err.Error()
@@ -161,13 +161,13 @@ func breakCauseOfText(text string) string {
 	for _, known := range []struct{ part, words string }{
 		{"use of closed network connection", breakCause(net.ErrClosed)},
 		{"client connection is closing", breakCause(net.ErrClosed)},
-		{"connection reset", breakCause(syscall.ECONNRESET)},
-		{"broken pipe", breakCause(syscall.EPIPE)},
+		{errno.Reset.Error(), breakCause(errno.Reset)},
+		{errno.BrokenConnection.Error(), breakCause(errno.BrokenConnection)},
 		{"keepalive", breakCause(os.ErrDeadlineExceeded)},
 		{"i/o timeout", breakCause(os.ErrDeadlineExceeded)},
-		{"connection timed out", breakCause(syscall.ETIMEDOUT)},
-		{"no route to host", breakCause(syscall.EHOSTUNREACH)},
-		{"network is unreachable", breakCause(syscall.ENETUNREACH)},
+		{errno.TimedOut.Error(), breakCause(errno.TimedOut)},
+		{errno.HostUnreachable.Error(), breakCause(errno.HostUnreachable)},
+		{errno.NetworkUnreachable.Error(), breakCause(errno.NetworkUnreachable)},
 		{"EOF", breakCause(io.EOF)},
 	} {
 		if strings.Contains(text, known.part) {

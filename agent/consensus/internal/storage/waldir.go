@@ -12,13 +12,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/muster-sd/muster/internal/sys/errno"
 	"github.com/muster-sd/muster/internal/sys/vfs"
 )
 
@@ -370,7 +370,7 @@ func (f walDir) persist(info types.SegmentInfo, last segmentEnd) error {
 	if _, err = file.ReadAt(batch, int64(last.begin)); err == nil {
 		_, err = file.WriteAt(batch, int64(last.begin))
 	}
-	if errors.Is(err, syscall.ENOSPC) && last.index == 0 {
+	if errors.Is(err, errno.DiskFull) && last.index == 0 {
 		// Ignore a full disk. On a copy-on-write file system, even overwriting needs free space,
 		// and a server must be able to start on a full disk.
 		err = nil

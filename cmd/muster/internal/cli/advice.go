@@ -8,7 +8,8 @@ import (
 	"net/url"
 	"os"
 	"strings"
-	"syscall"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // NoLeader is the error message that servers return while the cluster has no leader.
@@ -167,7 +168,7 @@ auto_encrypt does this until it has obtained its first certificate.
 // isClosed reports whether the agent closed the connection before it responded.
 func isClosed(err error) bool {
 	_, ok := errors.AsType[*url.Error](err)
-	return ok && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
+	return ok && (errors.Is(err, io.EOF) || errors.Is(err, errno.Reset) || errors.Is(err, errno.BrokenConnection))
 }
 
 // IsTimeout reports whether a request timed out.
@@ -185,7 +186,7 @@ func IsUnreachable(err error) bool {
 		return false
 	}
 	_, lookupFailed := errors.AsType[*net.DNSError](err)
-	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist) || lookupFailed
+	return errors.Is(err, errno.Refused) || errors.Is(err, os.ErrNotExist) || lookupFailed
 }
 
 // WithAdvice attaches advice to err. If a command returns the result, the advice is printed after

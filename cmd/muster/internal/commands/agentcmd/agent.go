@@ -25,6 +25,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/unit"
 	"github.com/muster-sd/muster/internal/loop"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 func agentCommand() *cli.Command {
@@ -212,7 +213,7 @@ func failStart(w io.Writer, err error) error {
 // printStartError prints a fatal error with the prefix that Consul uses.
 func printStartError(w io.Writer, err error) {
 	message := "==> " + err.Error()
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if errors.Is(err, errno.AddressInUse) {
 		message += "; stop the agent, demo or other program that listens there, or choose another port"
 	}
 	printError(w, message)

@@ -5,10 +5,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 func TestStartErrorExplainsABusyPort(t *testing.T) {
-	for cause, want := range map[error]bool{syscall.EADDRINUSE: true, syscall.EACCES: false} {
+	for cause, want := range map[error]bool{errno.AddressInUse: true, syscall.EACCES: false} {
 		var out strings.Builder
 		printStartError(&out, fmt.Errorf("cannot listen: %w", cause))
 		if strings.Contains(out.String(), "stop the agent, demo or other program") != want {

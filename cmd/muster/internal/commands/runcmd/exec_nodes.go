@@ -13,13 +13,13 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/internal/backoff"
+	"github.com/muster-sd/muster/internal/sys/errno"
 )
 
 // execNodes tracks the progress of a "muster exec" job on each node that has acknowledged the job.
@@ -66,7 +66,7 @@ func (r *execRunner) follow(streams cli.Streams, session *lockSession, root stri
 		}
 		index, err := nodes.poll(options)
 		switch status, responded := errors.AsType[api.StatusError](err); {
-		case errors.Is(nodes.writeErr, syscall.EPIPE): // exit as if killed by SIGPIPE
+		case errors.Is(nodes.writeErr, errno.BrokenPipe): // exit as if killed by SIGPIPE
 			return cli.ExitStatus(exitBrokenPipe)
 		case nodes.writeErr != nil:
 			return fmt.Errorf("cannot write to standard output: %w", cli.Cause(nodes.writeErr))
