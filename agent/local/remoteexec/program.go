@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/muster-sd/muster/internal/sys/private"
 	"github.com/muster-sd/muster/internal/sys/subprocess"
 )
 
@@ -19,7 +20,7 @@ func (j *Job) program() (args []string, clean func(), err error) {
 		if err != nil {
 			return nil, nil, fmt.Errorf("cannot write the script to a file: %w", err)
 		}
-		return append(interpreter(j.Script), file), func() { _ = os.Remove(file) }, nil
+		return scriptCommand(j.Script, file), func() { _ = os.Remove(file) }, nil
 	case len(j.Args) > 0:
 		return j.Args, clean, nil
 	case j.Command != "":
@@ -30,7 +31,7 @@ func (j *Job) program() (args []string, clean func(), err error) {
 
 // writeScript writes a script to a temporary file that only the agent's user can read.
 func writeScript(script []byte) (path string, err error) {
-	file, err := os.CreateTemp("", "muster-exec-*")
+	file, err := private.CreateTemp("", "muster-exec-*"+subprocess.ScriptExtension)
 	if err != nil {
 		return "", err
 	}
@@ -41,18 +42,18 @@ func writeScript(script []byte) (path string, err error) {
 	return file.Name(), nil
 }
 
-// interpreter returns the program and optional argument of a script's #! line, or else the
-// shell. The script is not executed directly: its directory may be mounted noexec, and a
-// newly written file fails with ETXTBSY while another goroutine forks.
-func interpreter(script []byte) []string {
+// scriptCommand returns the command line that passes a script's file to the program of its #! line,
+// or else to the shell. The script is not executed directly: its directory may be mounted noexec,
+// and a newly written file fails with ETXTBSY while another goroutine forks.
+func scriptCommand(script []byte, file string) []string {
 	first, _, _ := strings.Cut(string(script[:min(len(script), maxInterpreter)]), "\n")
 	line, ok := strings.CutPrefix(first, "#!")
 	line = strings.TrimSpace(line)
 	if !ok || line == "" {
-		return []string{subprocess.ShellPath()}
+		return subprocess.ShellScript(file)
 	}
 	if at := strings.IndexAny(line, " \t"); at > 0 {
-		return []string{line[:at], strings.TrimSpace(line[at:])}
+		return []string{line[:at], strings.TrimSpace(line[at:]), file}
 	}
-	return []string{line}
+	return []string{line, file}
 }

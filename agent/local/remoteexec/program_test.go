@@ -11,8 +11,8 @@ func FuzzInterpreter(f *testing.F) {
 		f.Add([]byte(script))
 	}
 	f.Fuzz(func(t *testing.T, script []byte) {
-		args := interpreter(script)
-		if len(args) > 2 || slices.ContainsFunc(args, func(arg string) bool {
+		args := scriptCommand(script, "file")
+		if len(args) > 3 || args[len(args)-1] != "file" || slices.ContainsFunc(args, func(arg string) bool {
 			return arg == "" || arg != strings.TrimSpace(arg) || strings.Contains(arg, "\n")
 		}) {
 			t.Errorf("%q is run by %q", script, args)

@@ -5,26 +5,40 @@ package subprocess
 import (
 	"errors"
 	"os/exec"
+	"slices"
 	"syscall"
 	"time"
 )
 
-// Number of attempts to reap a killed process group, and the delay between them.
-// Processes normally end much sooner.
-const (
-	reapAttempts = 20
-	reapPause    = 5 * time.Millisecond
-)
-
-// setProcessGroup gives a command its own process group. When the command's context is done, the
-// group gets SIGTERM if gently is set, and SIGKILL otherwise.
-func setProcessGroup(cmd *exec.Cmd, gently bool) {
+// start starts a program in its own process group. When the command's context is done, the group
+// gets SIGTERM if c has a grace period, and SIGKILL otherwise.
+//
+// The caller must call finish after the program has exited. Its argument says whether to kill the
+// remaining descendants.
+func (c *Command) start(cmd *exec.Cmd) (finish func(kill bool), err error) {
+	c.OrphanGroups = slices.DeleteFunc(c.OrphanGroups, func(group int) bool { return !reap(group) })
 	signal := syscall.SIGKILL
-	if gently {
+	if c.Grace > 0 {
 		signal = syscall.SIGTERM
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, signal) }
+	awaitProgram(cmd.Path)
+	if err := cmd.Start(); err != nil {
+		if cmd.Err == nil && cmd.Path != "" { // the program exists but did not start
+			err = startError(cmd.Path, err)
+		}
+		return nil, err
+	}
+	group := cmd.Process.Pid
+	return func(kill bool) {
+		if kill {
+			killGroup(group)
+		}
+		if reap(group) && len(c.OrphanGroups) < MaxOrphanGroups {
+			c.OrphanGroups = append(c.OrphanGroups, group)
+		}
+	}, nil
 }
 
 // reap collects the exit statuses of the terminated processes in a process group, so that they do

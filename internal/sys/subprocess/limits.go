@@ -13,3 +13,10 @@ const MaxOrphanGroups = 64
 // MaxScriptLine is how many bytes of a program are read to explain why it does
 // not start. Linux reads the same number to find the interpreter.
 const MaxScriptLine = 256
+
+// Number of times to look whether the processes of a killed group have ended, and the delay between
+// two looks. Processes normally end much sooner.
+const (
+	reapAttempts = 20
+	reapPause    = 5 * time.Millisecond
+)

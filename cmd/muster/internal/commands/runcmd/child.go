@@ -13,7 +13,7 @@ import (
 //
 // Its run method returns the program's exit code, which is negative if a signal killed the program,
 // or an error if the program did not start. When the context is canceled, run sends SIGTERM to the
-// program and its descendants, and SIGKILL after killGrace.
+// program and its descendants, and SIGKILL after killGrace. On Windows, it kills them at once.
 type child struct {
 	args     []string
 	env      []string // added to the environment of this process
