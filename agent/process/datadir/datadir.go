@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/internal/sys/atomicfile"
+	"github.com/muster-sd/muster/internal/sys/private"
 	"github.com/muster-sd/muster/internal/text/charset"
 )
 
@@ -106,7 +107,7 @@ func makeDir(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	// A new data directory is private to its owner. An existing one keeps its permissions.
+	// A new data directory is private to its owner. An existing one keeps its mode.
 	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -139,9 +140,14 @@ type dirLock struct {
 // Close closes the file, and releases the lock.
 func (l *dirLock) Close() error { return errors.Join(l.File.Close(), l.held.Close()) }
 
-// lockDir takes the lock of the directory. The kernel releases it when the process ends,
-// even if it is killed.
+// lockDir protects the directory, and takes its lock. The kernel releases the lock when the process
+// ends, even if it is killed.
 func lockDir(path string) (*dirLock, error) {
+	// The files of the directory rely on its access list on Windows. If this account may not change
+	// that list, an administrator has chosen it.
+	if err := private.RestrictDir(path); err != nil && !errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf("cannot protect the data directory: %w", err)
+	}
 	name := filepath.Join(path, lockFile)
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

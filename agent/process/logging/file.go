@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/internal/sys/atomicfile"
+	"github.com/muster-sd/muster/internal/sys/private"
 )
 
 // FileConfig says where the log file is, and when it is rotated.
@@ -122,6 +123,11 @@ func openRenamable(path string, mode fs.FileMode) (*os.File, error) {
 	const flags = os.O_CREATE | os.O_WRONLY | os.O_APPEND
 	if runtime.GOOS != "windows" {
 		return os.OpenFile(path, flags, mode)
+	}
+	if mode == privateMode { // os.Root would give a new file the access list of its directory
+		if created, err := private.Create(path, mode); err == nil {
+			_ = created.Close()
+		}
 	}
 	dir, err := os.OpenRoot(filepath.Dir(path))
 	if err != nil {

@@ -12,6 +12,8 @@ import (
 	"runtime"
 	"strings"
 	"syscall"
+
+	"github.com/muster-sd/muster/internal/sys/private"
 )
 
 // maxLinks is the longest chain of symbolic links that is followed, as in Linux. A longer chain is
@@ -103,7 +105,11 @@ func writeAll(content []byte) func(io.Writer) error {
 }
 
 func writeBeside(path, unfinished string, write func(io.Writer) error, mode fs.FileMode) (written string, err error) {
-	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+unfinished)
+	create := private.CreateTemp
+	if private.IsPublic(mode) {
+		create = os.CreateTemp
+	}
+	file, err := create(filepath.Dir(path), filepath.Base(path)+unfinished)
 	if err != nil {
 		return "", err
 	}

@@ -5,5 +5,5 @@ import (
 	"os"
 )
 
-// copyOwner does nothing, because a new file inherits the access list of its directory.
+// copyOwner does nothing, because on Windows the access list alone decides who can use a file.
 func copyOwner(*os.File, fs.FileInfo) error { return nil }

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/muster-sd/muster/internal/sys/private"
 )
 
 // Update is like [Replace] for a file of the user. It keeps the file's owner, group and permissions,
@@ -48,7 +50,7 @@ func update(path string, content []byte) error {
 	}
 	// Programs that read a whole directory skip hidden files, or select files by their extension.
 	folder := filepath.Dir(place.Path)
-	file, err := os.OpenFile(filepath.Join(folder, ".muster-"+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	file, err := private.Create(filepath.Join(folder, ".muster-"+rand.Text()), mode)
 	if err != nil {
 		return err
 	}

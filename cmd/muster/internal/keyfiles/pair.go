@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/certs/issue"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/internal/sys/private"
 )
 
 // DefaultDays is the validity period of a certificate in days, unless the user requests another.
@@ -95,7 +96,7 @@ func ReadPEM(path string) ([]byte, error) {
 
 // SaveNew writes content to a new file. It fails if the file already exists.
 func SaveNew(path string, content []byte, mode fs.FileMode) error {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	file, err := private.Create(path, mode)
 	switch {
 	case errors.Is(err, fs.ErrExist):
 		return fmt.Errorf("refusing to overwrite %s: %w", path, fs.ErrExist)

@@ -2,6 +2,7 @@ package clustercmd
 
 import (
 	"archive/tar"
+	"cmp"
 	"compress/gzip"
 	"errors"
 	"flag"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/internal/sys/atomicfile"
+	"github.com/muster-sd/muster/internal/sys/private"
 )
 
 func debugCommand() *cli.Command {
@@ -78,7 +80,7 @@ func (r *debugRunner) Run(streams cli.Streams, _ []string) error {
 	defer os.RemoveAll(unfinished)
 	name := filepath.Base(r.output)
 	dir := filepath.Join(unfinished, "content", name)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := cmp.Or(os.MkdirAll(dir, 0o700), private.RestrictDir(dir)); err != nil {
 		return fmt.Errorf("cannot create the directory %s: %w", name, cli.Cause(err))
 	}
 	ctx, stop := streams.UntilInterrupted()
@@ -172,7 +174,7 @@ func (r *debugRunner) finish(unfinished, dir, target string) error {
 
 // archiveDir writes the contents of a directory to a new archive.
 func archiveDir(dir, path string) error {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := private.Create(path, 0o600)
 	if err != nil {
 		return err
 	}

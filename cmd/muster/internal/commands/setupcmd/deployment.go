@@ -128,16 +128,12 @@ func (d *deployment) prepareJoin(changes edits, retired string) error {
 
 // rewrite changes a file atomically, and keeps its permissions.
 func rewrite(path string, change func([]byte) []byte) error {
-	info, err := os.Stat(path)
-	if err != nil {
-		return err
-	}
 	text, err := readConfig(path)
 	if err != nil {
 		return err
 	}
 	if changed := change(text); !slices.Equal(changed, text) {
-		return atomicfile.Replace(path, unfinishedFile, changed, info.Mode().Perm())
+		return atomicfile.Update(path, changed)
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/internal/sys/atomicfile"
+	"github.com/muster-sd/muster/internal/sys/private"
 )
 
 // savedSnapshot is a saved and verified snapshot.
@@ -61,7 +62,7 @@ func writeSnapshot(path string, archive io.Reader) (state.SnapshotFileMeta, erro
 		return state.SnapshotFileMeta{}, fmt.Errorf("cannot create the file %s: it exists and is not a regular file", path)
 	}
 	dir := filepath.Dir(place.Path)
-	file, err := os.CreateTemp(dir, partialPattern)
+	file, err := private.CreateTemp(dir, partialPattern)
 	if err != nil {
 		return state.SnapshotFileMeta{}, fmt.Errorf("cannot create the file %s: %w", path, cli.Cause(err))
 	}
