@@ -3,6 +3,7 @@ package datadir
 import (
 	"encoding/json"
 	"io"
+	"runtime"
 	"time"
 )
 
@@ -14,13 +15,17 @@ func (d *Dir) RecordStart(now time.Time) (restarts []time.Time) {
 	if d == nil || d.lock == nil {
 		return nil
 	}
+	var offset int64
+	if runtime.GOOS == "windows" { // the lock belongs to another handle, and forbids access to the first byte
+		offset = 1
+	}
 	var starts []time.Time
-	if json.NewDecoder(io.NewSectionReader(d.lock, 0, maxStartBytes)).Decode(&starts) != nil {
+	if json.NewDecoder(io.NewSectionReader(d.lock, offset, maxStartBytes)).Decode(&starts) != nil {
 		starts = nil
 	}
 	starts = append(starts[max(len(starts)-maxRestarts, 0):], now)
 	text, _ := json.Marshal(starts)
-	_, _ = d.lock.WriteAt(text, 0)
+	_, _ = d.lock.WriteAt(text, offset)
 	return starts[1:]
 }
 
