@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -51,10 +52,12 @@ func pathFault(path string) string {
 			return fmt.Sprintf("a part of the name has %d bytes, and the limit is %d", len(name), maxNameBytes)
 		case strings.ContainsFunc(name, unprintable):
 			return "the name is not printable UTF-8"
+		case runtime.GOOS == "windows" && (strings.TrimRight(name, " .") != name || strings.ContainsAny(name, `"*<>?|`)):
+			return textNotAllowed // Windows would drop a final space or dot, and so change the key
 		}
 	}
 	if _, err := filepath.Localize(path); err != nil {
-		return "this operating system does not allow the name"
+		return textNotAllowed
 	}
 	return ""
 }
@@ -83,6 +86,9 @@ func directoriesOf(paths iter.Seq[string]) map[string]bool {
 	}
 	return directories
 }
+
+// textNotAllowed is the reason for a key whose name only other operating systems allow.
+const textNotAllowed = "this operating system does not allow the name"
 
 // textSameSpelling is the reason for a key whose file would collide with another file or directory on
 // a file system that ignores case or Unicode normalization.
