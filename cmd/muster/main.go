@@ -3,13 +3,19 @@
 package main
 
 import (
+	"io"
 	"os"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/commands"
+	"github.com/muster-sd/muster/cmd/muster/internal/winservice"
 )
 
 func main() {
 	program, args := cli.CommandLine(os.Args)
-	os.Exit(commands.Root().Run(program, args, os.Stdin, os.Stdout, os.Stderr))
+	run := func(out, errs io.Writer) int { return commands.Root().Run(program, args, os.Stdin, out, errs) }
+	if len(args) > 0 && args[0] == "agent" {
+		os.Exit(winservice.Run(run))
+	}
+	os.Exit(run(os.Stdout, os.Stderr))
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/muster-sd/muster/agent/transport/listen"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/unit"
+	"github.com/muster-sd/muster/cmd/muster/internal/winservice"
 	"github.com/muster-sd/muster/internal/loop"
 	"github.com/muster-sd/muster/internal/sys/errno"
 )
@@ -40,7 +41,9 @@ SIGUSR1 writes the metrics of the last 10 seconds to standard error.
 
 SIGINT and SIGTERM stop the agent. Depending on skip_leave_on_interrupt and
 leave_on_terminate, it either leaves the cluster gracefully and exits with 0, or stops
-without leaving and exits with 1. A second signal forces an immediate exit.`,
+without leaving and exits with 1. A second signal forces an immediate exit.
+
+For a Windows service, a stop acts as SIGTERM, and the control paramchange as SIGHUP.`,
 		Examples: []cli.Example{
 			{Description: "Run an in-memory development server on the loopback address", Line: "muster agent -dev"},
 			{Description: "Run a single server with persistent data", Line: "muster agent -server -bootstrap-expect=1 -data-dir=/var/lib/muster"},
@@ -105,6 +108,7 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 		life.logger.Warn("cannot write to the runtime directory, so systemd will pause before it repairs a crash", "error", err)
 	}
 	life.signaled = stopped
+	winservice.Started(signals)
 	go announceReady(ctx, streams.ForLog().Out, life.agent.Settled(), life.config, streams.Invocation())
 	if code := life.run(); code != cli.ExitOK {
 		return cli.ExitStatus(code)

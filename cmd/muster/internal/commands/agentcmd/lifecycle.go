@@ -68,7 +68,7 @@ type lifecycle struct {
 }
 
 // watchSignals delivers reload and shutdown signals until stop is called.
-func watchSignals() (signals <-chan os.Signal, stop func()) {
+func watchSignals() (signals chan os.Signal, stop func()) {
 	channel := make(chan os.Signal, pendingSignals)
 	cli.IgnoreSignals()
 	signal.Notify(channel, syscall.SIGHUP, os.Interrupt, syscall.SIGTERM)
