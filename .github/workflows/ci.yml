@@ -40,3 +40,25 @@ jobs:
             ~/.cache/muster-programs/release-*
           key: ${{ env.TIER }}-${{ env.GO_VERSION }}-${{ hashFiles('**/go.sum', 'packaging/releases.txt', '.ci/run') }}
       - run: .ci/run "$TIER"
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.27"
+      - if: runner.os == 'Windows'
+        run: choco install --no-progress bind-toolsonly # provides dig
+      - run: go build -o bin/ ./cmd/muster
+      - run: go test ./internal/sys/errno ./internal/sys/private
+      - run: .ci/tour
