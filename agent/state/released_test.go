@@ -11,7 +11,7 @@ import (
 type protocolKinds struct{ commands, rows []byte }
 
 // latestRelease is the release whose protocol is the last of releasedProtocols.
-const latestRelease = "0.17.0"
+const latestRelease = "0.18.0"
 
 // releasedProtocols is indexed by protocol version. Only a release adds an entry, and no entry ever changes.
 var releasedProtocols = []protocolKinds{
@@ -38,6 +38,7 @@ var releasedProtocols = []protocolKinds{
 	11: {commands: []byte{78, 79}, rows: []byte{78}},
 	12: {},
 	13: {},
+	14: {rows: []byte{86}},
 }
 
 // declaredKinds returns the kinds whose declarations name the given protocol version.

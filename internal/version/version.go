@@ -12,7 +12,7 @@ import (
 )
 
 // Muster is Muster's own version. It follows semantic versioning.
-const Muster = "0.17.0"
+const Muster = "0.18.0"
 
 // Previous is the oldest release that can run in one cluster with this one.
 const Previous = "0.17.0"
