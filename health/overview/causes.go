@@ -26,6 +26,9 @@ var precedence = []class{
 	{NodeCheck, Warning}, {Check, Warning},
 }
 
+// rank returns the position of c in [precedence], or -1 for a class that needs no attention.
+func (c class) rank() int { return slices.Index(precedence, c) }
+
 // KindOf returns what a failure of the check with the given ID means: [NodeFailed],
 // [NodeMaintenance], [Maintenance], or [Check] for an ordinary check of a node or an instance.
 func KindOf(checkID string) Kind {
@@ -52,21 +55,15 @@ func Obstacles(e *health.Entry, onlyPassing bool) (checks []*health.Check) {
 	return checks
 }
 
-// MainObstacle returns the one of the [Obstacles] that the operator must remove first, and its
-// [KindOf]. A failed node or maintenance mode takes precedence over an ordinary check. Among equals,
-// the last check wins. The results are zero if the instance has no obstacle or is drained.
-//
-// A [Report] ranks the obstacles by [precedence] instead, because it groups instances by node.
-func MainObstacle(e *health.Entry, onlyPassing bool) (main *health.Check, kind Kind) {
-	if e.Drained() {
+// MainObstacle returns the one of the [Obstacles] that a [Report] would name, and its kind. The
+// results are zero if the instance has no obstacle or is drained.
+func MainObstacle(e *health.Entry, onlyPassing bool) (*health.Check, Kind) {
+	obstacles := Obstacles(e, onlyPassing)
+	if len(obstacles) == 0 || e.Drained() {
 		return nil, ""
 	}
-	for _, c := range Obstacles(e, onlyPassing) {
-		if k := KindOf(c.ID); main == nil || kind == Check || k != Check {
-			main, kind = c, k
-		}
-	}
-	return main, kind
+	main := slices.MinFunc(obstacles, func(a, b *health.Check) int { return classOf(a).rank() - classOf(b).rank() })
+	return main, classOf(main).kind
 }
 
 // classOf classifies a stored check. An unknown status has the severity of a warning.
@@ -105,7 +102,7 @@ type reason struct {
 // several. found is false if the instance needs no attention.
 func reasonOf(t health.Table, e *health.Entry) (best reason, found bool) {
 	consider := func(r reason) {
-		if rank := slices.Index(precedence, r.class); rank >= 0 && (!found || rank < slices.Index(precedence, best.class)) {
+		if r.rank() >= 0 && (!found || r.rank() < best.rank()) {
 			best, found = r, true
 		}
 	}

@@ -135,8 +135,7 @@ func failedNodes(entries []health.Entry, onlyPassing bool) (nodes []string, only
 	return distinct(nodes), only && nodes != nil
 }
 
-// failingChecks counts the instances that are unavailable only because an ordinary health check
-// fails. It does not count instances that are drained, in maintenance mode or on a failed node.
+// failingChecks counts the instances whose [overview.MainObstacle] is an ordinary health check.
 //
 // example is a sentence that describes one such failing check, and fix is the remedy for that
 // check. If the count is zero, example describes a maintenance mode or a failed node, if there is
@@ -150,9 +149,9 @@ func failingChecks(entries []health.Entry, onlyPassing bool) (failing int, examp
 			example = cmp.Or(example, fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable" there ends it.`, e.Node.Name))
 		case overview.NodeFailed:
 			example = cmp.Or(example, fmt.Sprintf(" The agent of %s has failed.", e.Node.Name))
-		case overview.Check:
+		case overview.Check, overview.NodeCheck:
 			example = fmt.Sprintf(" On %s, check %q is %s: %s.", e.Node.Name, c.ID, c.Status.Phrase(), cmp.Or(shorten(c.Output), "it has reported no output"))
-			if c.ServiceID == "" {
+			if kind == overview.NodeCheck {
 				example += " It has no service_id, so it applies to all services of the node."
 			}
 			hasAgent := slices.ContainsFunc(e.Checks, func(c *health.Check) bool { return c.ID == health.SerfHealth })
