@@ -108,7 +108,7 @@ func makeDir(path string) error {
 		return err
 	}
 	// A new data directory is private to its owner. An existing one keeps its mode.
-	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := private.Mkdir(path); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	for _, dir := range above {

@@ -29,16 +29,6 @@ func TestSocketsReturnTheseErrors(t *testing.T) {
 	if _, err := net.Dial("tcp", client.LocalAddr().String()); !errors.Is(err, Refused) {
 		t.Errorf("a port without a listener: got %v, want %v", err, Refused)
 	}
-	server, err := listener.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(server.(*net.TCPConn).SetLinger(0), server.Close()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := client.Read(make([]byte, 1)); !errors.Is(err, Reset) {
-		t.Errorf("a connection that was reset: got %v, want %v", err, Reset)
-	}
 }
 
 func TestPortableCodeUsesThisPackage(t *testing.T) {

@@ -7,12 +7,16 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"unsafe"
 
 	"golang.org/x/sys/windows"
 )
+
+// inheritable holds the SDDL flags of an entry that passes to files and subdirectories.
+const inheritable = "OICI"
 
 // Create creates a file, and opens it. It fails if the file exists. Unless the mode is public, the
 // file is private from its first moment. A later change of the list would not affect a handle that
@@ -21,26 +25,37 @@ func Create(path string, mode fs.FileMode) (*os.File, error) {
 	if IsPublic(mode) {
 		return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	}
-	file, err := create(path)
+	name, attributes, err := prepare(path, "")
+	if err != nil {
+		return nil, err
+	}
+	file, err := windows.CreateFile(name, windows.GENERIC_READ|windows.GENERIC_WRITE, windows.FILE_SHARE_READ|windows.FILE_SHARE_WRITE,
+		attributes, windows.CREATE_NEW, windows.FILE_ATTRIBUTE_NORMAL|windows.FILE_FLAG_OPEN_REPARSE_POINT, 0)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 	}
 	return os.NewFile(uintptr(file), path), nil
 }
 
-func create(path string) (windows.Handle, error) {
-	name, err := windows.UTF16PtrFromString(path)
+// Mkdir creates a private directory, whose contents inherit its access list.
+func Mkdir(path string) error {
+	name, attributes, err := prepare(path, inheritable)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	descriptor, err := privateList("", "")
-	if err != nil {
-		return 0, err
+	if err := windows.CreateDirectory(name, attributes); err != nil {
+		return &fs.PathError{Op: "mkdir", Path: path, Err: err}
 	}
-	attributes := windows.SecurityAttributes{SecurityDescriptor: descriptor}
-	attributes.Length = uint32(unsafe.Sizeof(attributes))
-	return windows.CreateFile(name, windows.GENERIC_READ|windows.GENERIC_WRITE, windows.FILE_SHARE_READ|windows.FILE_SHARE_WRITE,
-		&attributes, windows.CREATE_NEW, windows.FILE_ATTRIBUTE_NORMAL|windows.FILE_FLAG_OPEN_REPARSE_POINT, 0)
+	return nil
+}
+
+// prepare returns the arguments with which Windows creates a private file or directory.
+func prepare(path, flags string) (*uint16, *windows.SecurityAttributes, error) {
+	name, nameErr := windows.UTF16PtrFromString(path)
+	descriptor, listErr := privateList("", flags)
+	attributes := &windows.SecurityAttributes{SecurityDescriptor: descriptor}
+	attributes.Length = uint32(unsafe.Sizeof(*attributes))
+	return name, attributes, errors.Join(nameErr, listErr)
 }
 
 // CreateTemp is like [os.CreateTemp], but the file is private.
@@ -71,23 +86,32 @@ func restrictDir(path string) error {
 		return err
 	}
 	kept := ownEntries(old.String()) // entries that deny must stay first
-	if owner, _, _ := old.Owner(); owner != nil {
-		kept += "(A;OICI;FA;;;" + owner.String() + ")"
+	if kept != "" && strings.Count(kept, "(") == strings.Count(old.String(), "(") {
+		return nil // no entry has to go
 	}
-	descriptor, err := privateList(kept, "OICI")
+	if owner, _, _ := old.Owner(); owner != nil {
+		kept += "(A;" + inheritable + ";FA;;;" + owner.String() + ")"
+	}
+	descriptor, err := privateList(kept, inheritable)
 	if err != nil {
 		return err
 	}
 	return setList(path, descriptor)
 }
 
-// ownEntries returns the entries of an access list that are not inherited. Both are in SDDL, where
-// an entry has the form "(type;flags;rights;;;account)", and the flag ID marks an inherited one.
+// ownEntries returns the entries of an access list that are not inherited, except for those that
+// admit all users. Both are in SDDL, where an entry has the form "(type;flags;rights;;;account)",
+// and the flag ID marks an inherited one.
 func ownEntries(list string) string {
 	_, entries, _ := strings.Cut(strings.TrimSuffix(list, ")"), "(")
 	var own strings.Builder
 	for entry := range strings.SplitSeq(entries, ")(") {
-		if fields := strings.Split(entry, ";"); len(fields) > 1 && !strings.Contains(fields[1], "ID") {
+		fields := strings.Split(entry, ";")
+		if len(fields) < 6 || strings.Contains(fields[1], "ID") {
+			continue
+		}
+		// These are the groups Everyone, Users and Authenticated Users.
+		if fields[0] != "A" || !slices.Contains([]string{"WD", "BU", "AU"}, fields[5]) {
 			own.WriteString("(" + entry + ")")
 		}
 	}

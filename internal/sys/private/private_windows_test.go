@@ -81,6 +81,16 @@ func TestCopyList(t *testing.T) {
 	}
 }
 
+func TestMkdir(t *testing.T) {
+	dir := filepath.Join(openDir(t), "data")
+	if err := Mkdir(dir); err != nil || admitsEveryone(t, dir) {
+		t.Error("the directory admits everyone", err)
+	}
+	if err := Mkdir(dir); !errors.Is(err, fs.ErrExist) {
+		t.Errorf("creating the directory again: got %v, want %v", err, fs.ErrExist)
+	}
+}
+
 func TestRestrictDir(t *testing.T) {
 	dir := filepath.Join(openDir(t), "data")
 	if err := os.Mkdir(dir, 0o700); err != nil || !admitsEveryone(t, dir) {
@@ -93,8 +103,9 @@ func TestRestrictDir(t *testing.T) {
 
 func TestOwnEntries(t *testing.T) {
 	for list, want := range map[string]string{
-		"O:BAD:":                  "",
-		"O:BAD:NO_ACCESS_CONTROL": "",
+		"O:BAD:": "",
+		"O:BAD:(D;;FW;;;WD)(A;;FR;;;WD)(A;;FR;;;BU)(A;;FR;;;AU)":                          "(D;;FW;;;WD)",
+		"O:BAD:NO_ACCESS_CONTROL":                                                         "",
 		"O:BAD:AI(A;OICIID;FA;;;SY)(A;CIID;0x4;;;BU)":                                     "",
 		"O:BAD:AI(D;;FA;;;BG)(A;OICI;FR;;;BO)(A;OICIIOID;GA;;;CO)":                        "(D;;FA;;;BG)(A;OICI;FR;;;BO)",
 		`D:(XA;;FR;;;WD;((a == 1) && (b == 2)))(XA;ID;FR;;;BU;((a == 1) && (Exists ID)))`: `(XA;;FR;;;WD;((a == 1) && (b == 2)))`,

@@ -2,7 +2,6 @@ package clustercmd
 
 import (
 	"archive/tar"
-	"cmp"
 	"compress/gzip"
 	"errors"
 	"flag"
@@ -80,7 +79,7 @@ func (r *debugRunner) Run(streams cli.Streams, _ []string) error {
 	defer os.RemoveAll(unfinished)
 	name := filepath.Base(r.output)
 	dir := filepath.Join(unfinished, "content", name)
-	if err := cmp.Or(os.MkdirAll(dir, 0o700), private.RestrictDir(dir)); err != nil {
+	if err := errors.Join(os.Mkdir(filepath.Dir(dir), 0o700), private.Mkdir(dir)); err != nil {
 		return fmt.Errorf("cannot create the directory %s: %w", name, cli.Cause(err))
 	}
 	ctx, stop := streams.UntilInterrupted()

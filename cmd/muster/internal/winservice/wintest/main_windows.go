@@ -1,8 +1,11 @@
-// Command wintest does for .ci/wine what "sc control NAME paramchange" does on Windows. Wine's sc
-// lacks that command.
+// Command wintest controls the service muster for .ci/wine, because Wine's sc lacks these commands.
+//
+//	wintest status        prints whether the service has stopped, and its exit code
+//	wintest paramchange   sends the control paramchange
 package main
 
 import (
+	"fmt"
 	"log"
 	"os"
 
@@ -15,11 +18,18 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	service, err := manager.OpenService(os.Args[1])
+	service, err := manager.OpenService("muster")
 	if err != nil {
 		log.Fatal(err)
 	}
-	if _, err := service.Control(svc.ParamChange); err != nil {
+	if os.Args[1] == "paramchange" {
+		_, err = service.Control(svc.ParamChange)
+	} else {
+		var status svc.Status
+		status, err = service.Query()
+		fmt.Printf("stopped: %t, exit code: %d\n", status.State == svc.Stopped, status.ServiceSpecificExitCode)
+	}
+	if err != nil {
 		log.Fatal(err)
 	}
 }
