@@ -75,11 +75,11 @@ func (j job) adopt(process uintptr) error {
 	return nil
 }
 
-// setLimits replaces the job's flags. A child may always ask to leave the job, as a daemon leaves
-// its process group on Unix. Without that permission, such a child would fail to start.
+// setLimits replaces the job's flags. They must not let a child leave the job, because the shells
+// of Cygwin and Git for Windows would then start every program outside of it.
 func (j job) setLimits(flags uint32) error {
 	var limits windows.JOBOBJECT_EXTENDED_LIMIT_INFORMATION
-	limits.BasicLimitInformation.LimitFlags = flags | windows.JOB_OBJECT_LIMIT_BREAKAWAY_OK
+	limits.BasicLimitInformation.LimitFlags = flags
 	return jobCall(setJobInformation, j, windows.JobObjectExtendedLimitInformation, &limits)
 }
 
