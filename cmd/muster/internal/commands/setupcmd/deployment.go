@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -128,12 +129,20 @@ func (d *deployment) prepareJoin(changes edits, retired string) error {
 
 // rewrite changes a file atomically, and keeps its permissions.
 func rewrite(path string, change func([]byte) []byte) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
 	text, err := readConfig(path)
 	if err != nil {
 		return err
 	}
+	mode := info.Mode().Perm()
+	if runtime.GOOS == "windows" { // Windows reports every file as public, but these files hold secrets
+		mode = 0o600
+	}
 	if changed := change(text); !slices.Equal(changed, text) {
-		return atomicfile.Update(path, changed)
+		return atomicfile.Replace(path, unfinishedFile, changed, mode)
 	}
 	return nil
 }
