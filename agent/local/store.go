@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/internal/incident"
+	"github.com/muster-sd/muster/internal/sys/private"
 	"github.com/muster-sd/muster/internal/sys/vfs"
 )
 
@@ -67,7 +68,7 @@ func openStore(folder string, disk vfs.FS, logger *slog.Logger) (*store, error) 
 		return s, nil
 	}
 	for _, sub := range []string{servicesFolder, checksFolder, stateFolder} {
-		if err := os.MkdirAll(filepath.Join(folder, sub), 0o700); err != nil {
+		if err := private.MkdirAll(filepath.Join(folder, sub)); err != nil {
 			return nil, fmt.Errorf("cannot create the directory for persisted definitions: %w", err)
 		}
 	}

@@ -143,8 +143,8 @@ func (l *dirLock) Close() error { return errors.Join(l.File.Close(), l.held.Clos
 // lockDir protects the directory, and takes its lock. The kernel releases the lock when the process
 // ends, even if it is killed.
 func lockDir(path string) (*dirLock, error) {
-	// The files of the directory rely on its access list on Windows. If this account may not change
-	// that list, an administrator has chosen it.
+	// If this account may not change the directory's access list on Windows, an administrator has
+	// chosen that list.
 	if err := private.RestrictDir(path); err != nil && !errors.Is(err, fs.ErrPermission) {
 		return nil, fmt.Errorf("cannot protect the data directory: %w", err)
 	}
@@ -302,7 +302,7 @@ func (d *Dir) TempFile() (*os.File, error) {
 	if d != nil {
 		dir = d.path
 	}
-	f, err := os.CreateTemp(dir, SnapshotFilePattern)
+	f, err := private.CreateTemp(dir, SnapshotFilePattern)
 	if err != nil {
 		return nil, fmt.Errorf("cannot create a temporary snapshot file: %w", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/muster-sd/muster/internal/sys/atomicfile"
+	"github.com/muster-sd/muster/internal/sys/private"
 )
 
 // divergedFile holds a snapshot of this server's state from the last time that it differed from the
@@ -16,7 +17,7 @@ const divergedFile = "diverged.snap"
 // SaveDiverged keeps a copy of a server state that differs from the cluster's. It stores the data
 // that write produces, replaces any earlier copy, and returns the file's path.
 func (d *Dir) SaveDiverged(write func(io.Writer) error) (path string, err error) {
-	file, err := os.CreateTemp(d.path, SnapshotFilePattern)
+	file, err := private.CreateTemp(d.path, SnapshotFilePattern)
 	if err != nil {
 		return "", err
 	}

@@ -5,7 +5,19 @@
 // access list that admits only the current user, the administrators and the system.
 package private
 
-import "io/fs"
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+)
 
 // IsPublic reports whether a mode lets all users read a file.
 func IsPublic(mode fs.FileMode) bool { return mode&0o004 != 0 }
+
+// MkdirAll is like [Mkdir], but also creates missing parents, and accepts a directory that exists.
+func MkdirAll(path string) error {
+	if os.MkdirAll(filepath.Dir(path), 0o700) == nil && Mkdir(path) == nil {
+		return nil
+	}
+	return os.MkdirAll(path, 0o700) // accepts an existing directory, or names the obstacle
+}

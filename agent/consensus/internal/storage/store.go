@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/internal/sys/private"
 	"github.com/muster-sd/muster/internal/sys/vfs"
 )
 
@@ -82,7 +83,7 @@ func Open(opts Options) (*Store, error) {
 
 func (s *Store) open(opts Options) error {
 	// Only the owner may read the directory, because the data includes secrets.
-	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+	if err := private.MkdirAll(s.dir); err != nil {
 		return fmt.Errorf("cannot create the Raft directory: %w", err)
 	}
 	stable, legacy, err := openStable(s.dir, opts.Initialize)
