@@ -99,7 +99,9 @@ func (k *kubeCluster) send(ctx context.Context, token, method, path, body string
 		return nil, err
 	}
 	r.Header.Set("Authorization", "Bearer "+token)
-	if method == "PATCH" {
+	if r.URL.Query().Has("fieldManager") { // server-side apply, which also creates the object
+		r.Header.Set("Content-Type", "application/apply-patch+yaml")
+	} else if method == "PATCH" {
 		r.Header.Set("Content-Type", "application/merge-patch+json")
 	}
 	return k.client.Do(r)
