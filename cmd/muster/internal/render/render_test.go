@@ -75,6 +75,20 @@ func pairs(keysAndValues ...string) response {
 	return response{body: string(text)}
 }
 
+// lastIndex returns the index of the last request for a path.
+func (a *fakeAgent) lastIndex(path string) uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.sent[path]
+}
+
+// count returns the number of all requests so far, and of those that are still open.
+func (a *fakeAgent) count() (requests, open int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.requests, a.open
+}
+
 func (a *fakeAgent) Tokenless() bool { return a.tokenless }
 
 func (a *fakeAgent) get(ctx context.Context, path string, parameters url.Values, _ string) (*http.Response, error) {
@@ -278,7 +292,9 @@ func keep(t *testing.T, test func(k *kept, start func(text string))) {
 				return nil
 			},
 			Reload: func(context.Context) error {
+				k.mu.Lock()
 				content, reload := k.file(), k.reload
+				k.mu.Unlock()
 				err := reload()
 				if err == nil {
 					k.change(func() { k.loads = append(k.loads, content) })
@@ -298,6 +314,12 @@ func keep(t *testing.T, test func(k *kept, start func(text string))) {
 	})
 }
 
+func (k *kept) setReload(reload func() error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.reload = reload
+}
+
 func (k *kept) file() string {
 	text, _ := os.ReadFile(k.path)
 	return string(text)
@@ -308,6 +330,8 @@ func (k *kept) after(d time.Duration, file string, loads ...string) {
 	k.t.Helper()
 	time.Sleep(d)
 	synctest.Wait()
+	k.mu.Lock()
+	defer k.mu.Unlock()
 	if k.file() != file || !slices.Equal(k.loads, loads) {
 		k.t.Fatalf("the file has %q after the loads %q, want %q after %q; log: %q", k.file(), k.loads, file, loads, k.log)
 	}
@@ -315,16 +339,20 @@ func (k *kept) after(d time.Duration, file string, loads ...string) {
 
 func (k *kept) expectIndex(key string, want uint64) {
 	k.t.Helper()
-	if got := k.sent["/v1/kv/"+key]; got != want {
+	if got := k.lastIndex("/v1/kv/" + key); got != want {
 		k.t.Fatalf("the query of %s has the index %d, want %d", key, got, want)
 	}
 }
 
+// expectLog compares the messages since its last call.
 func (k *kept) expectLog(parts ...string) {
 	k.t.Helper()
+	k.mu.Lock()
+	defer k.mu.Unlock()
 	if !slices.EqualFunc(k.log, parts, strings.Contains) {
 		k.t.Fatalf("got the log %q, want %q", k.log, parts)
 	}
+	k.log = nil
 }
 
 func TestChangesAreGathered(t *testing.T) {
@@ -343,10 +371,10 @@ func TestChangesAreGathered(t *testing.T) {
 		k.after(2*testWait, "3", "1", "3")
 		k.expectIndex("a", index)
 
-		before := k.requests
+		before, _ := k.count()
 		k.after(10*time.Minute, "3", "1", "3")
-		if k.requests-before > 10 {
-			t.Errorf("%d requests at rest", k.requests-before)
+		if now, _ := k.count(); now-before > 10 {
+			t.Errorf("%d requests at rest", now-before)
 		}
 		k.expectLog()
 	})
@@ -357,25 +385,26 @@ func TestIndexAdvancesOnlyAfterTheReload(t *testing.T) {
 		first := k.put("a", "1")
 		k.put("b", "x")
 		broken := func() error { return errors.New("the reload failed") }
-		k.reload = broken
+		k.setReload(broken)
 		start(`{{ key "a" }}{{ key "b" }}`)
 		k.after(time.Minute, "1x")
 		k.expectIndex("a", nothingApplied)
-		k.reload = func() error { return nil }
+		k.setReload(func() error { return nil })
 		k.after(maxRetry, "1x", "1x")
 		k.expectIndex("a", first)
 
-		k.reload = broken
+		k.setReload(broken)
 		second := k.put("a", "2")
 		k.after(time.Minute, "2x", "1x")
-		before, same := k.requests, k.put("b", "x")
+		before, _ := k.count()
+		same := k.put("b", "x")
 		k.after(10*time.Second, "2x", "1x")
 		k.expectIndex("a", first)
 		k.expectIndex("b", same) // the reader has this data already
-		if n := k.requests - before; n < 10 || n > 12 {
-			t.Errorf("%d requests in ten seconds, want one a second", n)
+		if now, _ := k.count(); now-before < 10 || now-before > 12 {
+			t.Errorf("%d requests in ten seconds, want one a second", now-before)
 		}
-		k.reload = func() error { return nil }
+		k.setReload(func() error { return nil })
 		k.after(maxRetry, "2x", "1x", "2x")
 		k.expectIndex("a", second)
 		k.expectLog("the reload failed", "up to date again", "the reload failed", "up to date again")
@@ -387,7 +416,7 @@ func TestChangeThatIsUndoneDuringAReload(t *testing.T) {
 	keep(t, func(k *kept, start func(string)) {
 		first := k.put("a", "1")
 		start(`{{ key "a" }}`)
-		k.reload = func() error { time.Sleep(10 * time.Second); return nil }
+		k.setReload(func() error { time.Sleep(10 * time.Second); return nil })
 		second := k.put("a", "2")
 		k.after(5*time.Second, "2", "1")
 		third := k.put("a", "1")
@@ -409,7 +438,7 @@ func TestGoodFileStays(t *testing.T) {
 		k.after(time.Minute, "bad toox") // there is no good file to put back
 		k.put("a", "1")
 		k.after(time.Minute, "1x", "1x")
-		k.log = nil
+		k.change(func() { k.log = nil })
 		for _, c := range []struct {
 			fault  func()
 			logged string
@@ -426,7 +455,6 @@ func TestGoodFileStays(t *testing.T) {
 			k.change(func() { k.down = false })
 			k.after(time.Minute, "1x", "1x")
 			k.expectLog(c.logged, "again")
-			k.log = nil
 		}
 		partial := pairs("d/y", "")
 		partial.filtered = true
@@ -460,13 +488,13 @@ func TestUnusedQueriesEnd(t *testing.T) {
 			k.put("name", fmt.Sprint("missing", n))
 			k.after(5*time.Second, "1", "1")
 		}
-		if k.open > 3 {
-			t.Errorf("%d queries are open after failed rounds", k.open)
+		if _, open := k.count(); open > 3 {
+			t.Errorf("%d queries are open after failed rounds", open)
 		}
 		k.put("name", "z")
 		k.after(5*time.Second, "2", "1", "2")
-		if k.open != 2 {
-			t.Errorf("%d queries are open, want 2", k.open)
+		if _, open := k.count(); open != 2 {
+			t.Errorf("%d queries are open, want 2", open)
 		}
 	})
 }
@@ -525,8 +553,8 @@ func TestFirstRoundClaimsNothing(t *testing.T) {
 				k.set(web, entries(entry("a", "slow.example.com", "passing", 1, "")))
 				start(text)
 				k.after(time.Second, "")
-				if k.sent[web] != nothingApplied {
-					t.Errorf("the last requests have the indexes %v", k.sent)
+				if got := k.lastIndex(web); got != nothingApplied {
+					t.Errorf("the last request has the index %d", got)
 				}
 			})
 		})
