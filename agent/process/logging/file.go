@@ -127,6 +127,8 @@ func openRenamable(path string, mode fs.FileMode) (*os.File, error) {
 	if mode == privateMode { // os.Root would give a new file the access list of its directory
 		if created, err := private.Create(path, mode); err == nil {
 			_ = created.Close()
+		} else if !errors.Is(err, fs.ErrExist) {
+			return nil, err
 		}
 	}
 	dir, err := os.OpenRoot(filepath.Dir(path))

@@ -6,6 +6,7 @@
 package private
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -16,8 +17,11 @@ func IsPublic(mode fs.FileMode) bool { return mode&0o004 != 0 }
 
 // MkdirAll is like [Mkdir], but also creates missing parents, and accepts a directory that exists.
 func MkdirAll(path string) error {
-	if os.MkdirAll(filepath.Dir(path), 0o700) == nil && Mkdir(path) == nil {
-		return nil
+	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+		return os.MkdirAll(path, 0o700) // accepts an existing directory, or names the obstacle
 	}
-	return os.MkdirAll(path, 0o700) // accepts an existing directory, or names the obstacle
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return Mkdir(path)
 }
