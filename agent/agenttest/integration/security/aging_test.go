@@ -38,6 +38,8 @@ const (
 	heapSteps = 30
 	// heapSlack is the growth in KiB that the heap of all agents together may show.
 	heapSlack = 1024
+	// maxDeletedTokens is the number of deleted tokens that the servers remember.
+	maxDeletedTokens = 10_000
 )
 
 // TestAging looks for leaks in a long-running cluster. The live data has a constant size, but keeps
@@ -51,6 +53,7 @@ func TestAging(t *testing.T) {
 
 func testAging(t *testing.T) {
 	c := startAging(t)
+	c.fillDeletedTokens()
 	c.fill()
 	ctx, stop := context.WithCancel(t.Context())
 	var observers sync.WaitGroup
@@ -176,6 +179,16 @@ func (c *agingCluster) register(a *agenttest.Agent, name string, n int, token st
 func (c *agingCluster) resolves(a *agenttest.Agent, name string, want int) error {
 	got := len(integration.Lookup(c.t, a, name+".consul.").Answer)
 	return integration.Check(got == want, "%s has %d addresses at %s, want %d", name, got, a.Name, want)
+}
+
+// fillDeletedTokens fills the table of deleted tokens. Log entries depend on that table's limit, so
+// [agenttest.Shrink] cannot reduce the limit.
+func (c *agingCluster) fillDeletedTokens() {
+	for n := range maxDeletedTokens {
+		token := integration.UUID(2e9 + n)
+		c.call(c.Servers[0], `PUT acl/token {"AccessorID": %q, "SecretID": %[1]q}`, token)
+		c.call(c.Servers[0], "DELETE acl/token/%s", token)
+	}
 }
 
 // fill fills the bounded tables of recent events, coalesced queries, removed tags, revoked tokens,
