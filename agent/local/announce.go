@@ -21,6 +21,8 @@ import (
 type announcer struct {
 	cfg   *Config
 	table *table
+	// firstSync is closed when hasSynced is set.
+	firstSync chan struct{}
 
 	mu        sync.Mutex // guards the fields below, and serializes the callbacks
 	hasSynced bool       // the first full sync has ended
@@ -48,6 +50,7 @@ func (a *announcer) afterFullSync(err error) {
 	isComplete := err == nil || (isThrottled(err) && time.Since(a.table.created) > FullSyncInterval)
 	if isComplete && !a.hasSynced {
 		a.hasSynced = true
+		close(a.firstSync)
 		a.cfg.Cluster.AnnounceSync()
 		loop.Wake(a.table.changed)
 	}

@@ -1,6 +1,7 @@
 package discovery_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
@@ -8,10 +9,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/integration"
 	"github.com/muster-sd/muster/agent/local/containers/dockertest"
+	"github.com/muster-sd/muster/internal/backoff"
 )
 
 const dockerServices = "docker_services = true"
@@ -80,6 +85,40 @@ func TestContainerLabels(t *testing.T) {
 	integration.ExpectWeights(t, a, nil, "/v1/health/service/web")
 	if strings.Contains(log.String(), dockertest.Secret) {
 		t.Error("the log has a container's environment")
+	}
+}
+
+// A restart of Docker also restarts a server that runs in a container. The other containers can
+// then get each other's addresses, for which this test uses ports.
+func TestOnlyServerNeverListsAContainerAtItsFormerAddress(t *testing.T) {
+	var engine dockertest.Engine
+	useEngine(t, &engine)
+	former := runContainer(t, &engine, "web", "", "muster.service=web")
+	a := agenttest.StartCluster(t, 1, 0, agenttest.HCL(dockerServices)).Servers[0]
+	const path = "/v1/health/service/web?stale"
+	integration.ExpectWeights(t, a, integration.PortWeights{former: 1}, path+"&passing")
+	if err := a.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	engine.Remove("web")
+	current := runContainer(t, &engine, "web", "", "muster.service=web")
+
+	first, client, url := make(chan string, 1), a.Client(), a.URL(path)
+	go func() {
+		for backoff.Sleep(t.Context(), time.Millisecond) {
+			if r, err := integration.Try(t.Context(), client, http.MethodGet, url, ""); err == nil && r.Code == http.StatusOK {
+				first <- r.Body
+				return
+			}
+		}
+	}()
+	a.Restart()
+	var entries []api.ServiceEntry
+	if err := json.Unmarshal([]byte(<-first), &entries); err != nil || len(entries) != 1 {
+		t.Fatalf("the first answer has %d instances: %v", len(entries), err)
+	}
+	if got := entries[0].Service.Port; got != current {
+		t.Errorf("the first answer has the port %d, want %d; the former port is %d", got, current, former)
 	}
 }
 
