@@ -109,8 +109,8 @@ sample_ends() {
 
 inside sample_starts
 guest cat /root/cluster/root.token >"$work/run/root.token"
-guest cat /root/cluster/client.secret | "$work/artifacts/muster" setup join -node=second -bind=10.0.0.1 -config-dir="$work/run/second"
-background "$work/artifacts/muster" agent -config-dir="$work/run/second" -data-dir="$work/run/hosts" -hcl="$(slow_timers)"
+guest cat /root/cluster/client.secret | "$work/artifacts/muster" setup join -node=second -bind=10.0.0.1 -config-dir="$work/run/hosts-config"
+background "$work/artifacts/muster" agent -config-dir="$work/run/hosts-config" -data-dir="$work/run/hosts" -hcl="$(slow_timers)"
 await is web from_second web
 await is api from_second api
 await has 'other hosts cannot reach: docker-hosts-db-1' second doctor
